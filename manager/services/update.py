@@ -86,6 +86,7 @@ from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.api.behavior_changes.v0_5 import SCHEDULED_ATTEMPTS
+from skep.api.behavior_changes.v0_6 import SCALING_DURING_UPDATES
 from skep.api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,
@@ -158,6 +159,8 @@ async def update_service(
         is_repeat = _only_repeats_rotation(service, new_spec)
         if is_repeat or is_replicas_only_change(service.spec, new_spec):
             updated = replace(_with_update_resumed(service), spec=new_spec)
+        elif _scales_running_update(tx, service, new_spec):
+            updated = _with_count_in_both_specs(service, new_spec.Mode)
         else:
             updated = with_new_spec(service, new_spec, tx.now_ns)
         updated = replace(updated, registry_auth=_select_registry_auth(service, registry_auth))
@@ -343,6 +346,24 @@ def _only_repeats_rotation(service: Service, new_spec: ServiceSpec) -> bool:
         return False
     old, new = previous.TaskTemplate, new_spec.TaskTemplate
     return old != new and clear_version_ids(old) == clear_version_ids(new)
+
+
+def _scales_running_update(tx: Transaction, service: Service, new_spec: ServiceSpec) -> bool:
+    status = service.update_status
+    return (
+        status is not None
+        and status.State == UpdateState.UPDATING
+        and new_spec.Mode.Replicated is not None
+        and replace(service.spec, Mode=new_spec.Mode) == new_spec != service.spec
+        and active_rollout(tx, service.id) is None
+        and not is_change_disabled(tx, SCALING_DURING_UPDATES)
+    )
+
+
+def _with_count_in_both_specs(service: Service, mode: ServiceMode) -> Service:
+    """Scale within an update. As a new update, it would make the failing spec the way back."""
+    previous = service.previous_spec and replace(service.previous_spec, Mode=mode)
+    return replace(service, spec=replace(service.spec, Mode=mode), previous_spec=previous)
 
 
 def _with_update_resumed(service: Service) -> Service:

@@ -89,10 +89,12 @@ class StackRules:
     # Credentials
     keeps_secrets = _by_defaults(v0_4.KEPT_SECRETS)
     keeps_variables = _by_defaults(v0_5.KEPT_VARIABLES)
+    warns_only_of_facts = _by_defaults(v0_6.GUESSED_CREDENTIALS)
     restores_settings_in_secrets = _by_defaults(v0_5.ENV_SECRET_SETTINGS)
     refuses_stale_variables = _by_defaults_or_level(v0_5.STALE_VARIABLES)
 
     # Rollbacks and history
+    keeps_later_counts = _by_defaults(v0_6.KEPT_COUNTS)
     keeps_force_update = _by_defaults(v0_4.KEPT_FORCE_UPDATE)
     rolls_back_further = _by_defaults(v0_4.SECOND_ROLLBACK)
     skips_equal_revisions = _by_level(v0_5.EQUAL_REVISIONS)

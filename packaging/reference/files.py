@@ -5,11 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from reference import changes, commands, labels, man_page, metrics, operations, options, policies
+from reference import (
+    changes,
+    commands,
+    labels,
+    man_page,
+    metrics,
+    operations,
+    options,
+    policies,
+    rollbacks,
+)
 
 ROOT = Path(__file__).parents[2]
 _MAN_PAGE = "packaging/skep.1"
 _VERDICTS = "docs/reference/verdicts.md"
+_STACKS = "docs/reference/stacks.md"
 _UPGRADE_NOTES = "docs/reference/upgrade-notes.md"
 
 
@@ -29,6 +40,7 @@ FILES: Mapping[str, Callable[[], str]] = {
         (ROOT / _UPGRADE_NOTES).read_text(encoding="utf-8")
     ),
     _VERDICTS: lambda: policies.update_page((ROOT / _VERDICTS).read_text(encoding="utf-8")),
+    _STACKS: lambda: rollbacks.update_page((ROOT / _STACKS).read_text(encoding="utf-8")),
     _MAN_PAGE: lambda: man_page.update_page((ROOT / _MAN_PAGE).read_text(encoding="utf-8")),
 }
 """Maps each file's path to the function that returns its text."""

@@ -21,6 +21,14 @@ def format_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def replace_table(page: str, source: str, table: str) -> str:
+    """Return a page with another table below the notice that names its source."""
+    notice = f"<!-- This table is written by `make reference` from {source}. -->\n\n"
+    introduction, rest = page.split(notice)
+    _, ending = rest.split("\n\n", 1)
+    return f"{introduction}{notice}{table}\n{ending}"
+
+
 def _format_row(cells: Sequence[str]) -> str:
     texts = (re.sub(r"`[^`]*`", _escape_code, escape(cell)) for cell in cells)
     return "| " + " | ".join(text.replace("|", r"\|") for text in texts) + " |"

@@ -7,17 +7,15 @@ from enum import Enum
 
 from manager.releases.evidence import Excuse, FailureKind
 from manager.releases.policies import POLICIES, PhasePolicy, Symptom
-from reference.markdown import format_table
+from reference.markdown import format_table, replace_table
 
-_START = "<!-- This table is written by `make reference` from manager/releases/policies.py. -->\n\n"
 _COLUMNS = ("phase", "fails on", "waits for", "counts", "excuses")
 
 
 def update_page(page: str) -> str:
     """Return the page with the table below its notice written again."""
-    introduction, rest = page.split(_START)
-    _, ending = rest.split("\n\n", 1)
-    return f"{introduction}{_START}{format_table(_COLUMNS, map(_format_row, POLICIES))}\n{ending}"
+    table = format_table(_COLUMNS, map(_format_row, POLICIES))
+    return replace_table(page, "manager/releases/policies.py", table)
 
 
 def _format_row(policy: PhasePolicy) -> list[str]:

@@ -26,10 +26,6 @@ WARNING_IS_UNCHECKED = Fault(
     "a rotation warns of clients elsewhere, without looking for any",
     r"false warning: .*get the password from elsewhere",
 )
-HAZARD_FOR_EACH_SECRET = Fault(
-    "a plan guesses for each changed secret that a server has the old value, and does not ask it",
-    r"false warning: Warning \(credential\): secret .* may still have the old one",
-)
 
 PASSWORD_WARNINGS = dict.fromkeys(
     ("new_password", "new_password_in_canary"), (WARNING_IS_UNCHECKED,)

@@ -8,14 +8,14 @@ from manager.orchestrator.claims.core.hazards import serves_database
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.checks.databases import is_init_variable
 from manager.stacks.core.remarks import Remark
+from manager.stacks.credentials.decision import describe_guess
 from manager.stacks.credentials.secrets import DATABASE_HINT, has_persistent_data
 from manager.state.queries.stacks import list_services
 from skep.api.field_changes import get_variable_name, is_password_name
-from skep.api.types.hazards import HazardKind
 
 
 def check_variables(comparison: Comparison) -> Iterator[Remark]:
-    """Yield a hazard for each changed password variable of a service with persistent data.
+    """Remark on each changed password variable of a service with persistent data.
 
     databases.py judges the variables of a known database, which its clients share.
     """
@@ -32,8 +32,8 @@ def check_variables(comparison: Comparison) -> Iterator[Remark]:
         ]
         service = comparison.tx.services.find(name=change.Name) if names else None
         if service is not None and has_persistent_data(service.spec):
-            yield Remark.hazard(
-                HazardKind.CREDENTIAL,
+            yield describe_guess(
+                comparison.rules,
                 f"service {change.Name}",
                 f"{', '.join(names)} changes, but if the program reads it only at its first "
                 "start, its data keeps the old password",

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Final
+from urllib.parse import quote
 
 from msgspec import Struct
 
@@ -15,12 +16,15 @@ from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.remarks import Remark, build_data_hazard
+from manager.stacks.progress.availability import iter_serving_tasks
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.variables import hide_contents, read_variables
+from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image
+from skep.api.field_changes import is_password_name
+from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
@@ -85,7 +89,7 @@ def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Da
 def check_files_and_accounts(comparison: Comparison) -> Iterator[Remark]:
     """Block a change that gives a database other data files, or other initial settings."""
     for old, new in comparison.iter_updates():
-        yield from _iter_database_hazards(comparison.tx, old, new)
+        yield from _iter_database_hazards(comparison, old, new)
 
 
 def check_first_starts(comparison: Comparison) -> Iterator[Remark]:
@@ -93,7 +97,10 @@ def check_first_starts(comparison: Comparison) -> Iterator[Remark]:
     return iter_first_start_hazards(comparison.tx, comparison.stack)
 
 
-def _iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> Iterator[Remark]:
+def _iter_database_hazards(
+    comparison: Comparison, old: ServiceSpec, new: ServiceSpec
+) -> Iterator[Remark]:
+    tx = comparison.tx
     if (change := compare_databases(tx, old, new)) is None:
         return
     before, after = change.before, change.after
@@ -109,14 +116,15 @@ def _iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) 
     elif _REDIS.search(f"{change.identity} {_join_command(new)}"):
         yield from _iter_redis_hazards(old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
-    if adopted and not list_managed_passwords(old):
+    unproven = [name for name in adopted if not _is_in_use(comparison, old, name, after[name])]
+    if unproven and not list_managed_passwords(old):
         yield Remark.hazard(
             HazardKind.CREDENTIAL,
             f"service {new.Name}",
-            f"its tasks now set {', '.join(adopted)} in the server, which undoes any "
+            f"its tasks now set {', '.join(unproven)} in the server, which undoes any "
             "manual change of that password",
             "make sure that the value is the password which its clients use",
-        ).as_blocking("declared", *adopted)
+        ).as_blocking("declared", *unproven)
     if (names := change.settings) and {*names} <= {*adopted}:
         yield Remark.hazard(
             HazardKind.CREDENTIAL,
@@ -134,6 +142,19 @@ def _iter_database_hazards(tx: Transaction, old: ServiceSpec, new: ServiceSpec) 
             "change it in the database first, as with PostgreSQL's ALTER ROLE or ALTER "
             "DATABASE, or leave the variable as it is",
         ).as_blocking(*names, _digest_values(tx, new, names))
+
+
+def _is_in_use(comparison: Comparison, database: ServiceSpec, variable: str, password: str) -> bool:
+    """Return whether a serving client has a password, which the server must then accept."""
+    tx = comparison.tx
+    return comparison.rules.warns_only_of_facts and any(
+        # A client may share the database's env file without using that variable.
+        has_password(tx, spec, password, except_in=variable)
+        and (client := tx.services.find(name=name)) is not None
+        and any(iter_serving_tasks(tx, client))
+        for name, spec in comparison.before.items()
+        if name != database.Name
+    )
 
 
 def check_storage(comparison: Comparison) -> Iterator[Remark]:
@@ -225,3 +246,15 @@ def _list_changed_settings(
         for name, value in after.items()
         if value != known.get(name, "") and any(pattern.fullmatch(name) for pattern in patterns)
     )
+
+
+def has_password(tx: Transaction, spec: ServiceSpec, password: str, except_in: str = "") -> bool:
+    """Return whether a service has a password in a file, a variable or a URL."""
+    variables = read_variables(tx, spec)
+    files = [read_content(tx, source).rstrip("\r\n") for source in list_sources(spec.TaskTemplate)]
+    named = [
+        value for name, value in variables.items() if is_password_name(name) and name != except_in
+    ]
+    in_urls = (f":{password}@", f":{quote(password, safe='')}@")
+    texts = (*files, *variables.values())
+    return password in (*files, *named) or any(part in text for text in texts for part in in_urls)

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from urllib.parse import quote
 
 from manager.stacks.checks.comparison import Comparison
-from manager.stacks.checks.databases import DatabaseChange, compare_databases
+from manager.stacks.checks.databases import DatabaseChange, compare_databases, has_password
 from manager.stacks.core.dependency_graph import build_graph, order_steps
 from manager.stacks.core.members import Specs
 from manager.stacks.core.remarks import Remark
 from manager.stacks.credentials.unfinished import replaces_credentials
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep
-from manager.state.queries.variables import read_content, read_variables
-from skep.api.field_changes import is_password_name
-from skep.api.labels.secret_variables import list_sources
 from skep.api.types.hazards import HazardKind
-from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployPhase
 
 
@@ -102,7 +97,7 @@ def _iter_lockout_hazards(
         for variable in change.passwords:
             former = change.before.get(variable, "")
             others = (name for name in sorted(after) if name != database)
-            stale = [name for name in others if former and _has_password(tx, after[name], former)]
+            stale = [name for name in others if former and has_password(tx, after[name], former)]
             clients = ", ".join(stale) or "any client outside the stack"
             hazard = Remark.hazard(
                 HazardKind.CREDENTIAL,
@@ -111,12 +106,3 @@ def _iter_lockout_hazards(
                 f"give the new password to {clients} too",
             )
             yield hazard.as_blocking(variable, *stale) if stale else hazard
-
-
-def _has_password(tx: Transaction, spec: ServiceSpec, password: str) -> bool:
-    variables = read_variables(tx, spec)
-    files = [read_content(tx, source).rstrip("\r\n") for source in list_sources(spec.TaskTemplate)]
-    named = [value for name, value in variables.items() if is_password_name(name)]
-    in_urls = (f":{password}@", f":{quote(password, safe='')}@")
-    texts = (*files, *variables.values())
-    return password in (*files, *named) or any(part in text for text in texts for part in in_urls)

@@ -9,6 +9,10 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final
 
+from manager.stacks.core.remarks import Remark
+from manager.stacks.rules import StackRules
+from skep.api.types.hazards import HazardKind
+
 
 class Evidence(Enum):
     """What is known about the present value."""
@@ -49,3 +53,10 @@ def decide(evidence: Evidence, restores_secrets: bool | None, *, can_keep: bool 
     else:
         decision = Decision.RESTORE if restores_secrets else Decision.KEEP
     return Decision.REFUSE if decision is Decision.KEEP and not can_keep else decision
+
+
+def describe_guess(rules: StackRules, subject: str, message: str, remedy: str) -> Remark:
+    """Return a remark on a credential that a server may have stored. Nothing has shown that."""
+    if rules.warns_only_of_facts:
+        return Remark.note("credential", subject, message, remedy)
+    return Remark.hazard(HazardKind.CREDENTIAL, subject, message, remedy)

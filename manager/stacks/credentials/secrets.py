@@ -27,7 +27,7 @@ from manager.secrets.sources import find_source
 from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
 from manager.stacks.core.remarks import Remark
-from manager.stacks.credentials.decision import Decision, Evidence, decide
+from manager.stacks.credentials.decision import Decision, Evidence, decide, describe_guess
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
@@ -48,7 +48,7 @@ from skep.api.types.hazards import HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
 
-DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
+DATABASE_HINT = "change it in the server too, unless that is a declared database"
 
 _PLAIN_REMEDY = "put the present value into the file, or declare the secret `external`"
 _SEALED_REMEDY = "seal the present value, or take its line from Git"
@@ -124,7 +124,7 @@ def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnap
 
 
 def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> None:
-    """Add a hazard for a change of a secret's value. Call this before the change is written."""
+    """Remark on a change of a secret's value. Call this before the change is written."""
     tx, name = changeset.tx, current.spec.Name
     if current.spec.Data and current.spec.Data == new.spec.Data:
         return
@@ -148,27 +148,31 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
-    elif not _list_consumers(tx, current) and current.id in list_guard_ids(tx):
-        return  # only the gateway reads it
-    elif _is_database_password(tx, current):
-        return  # checks/passwords.py judges it
-    else:
-        stateful_services = [
-            service.spec.Name
-            for service in _list_consumers(tx, current)
-            if has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
-        ]
-        consumer = (
-            f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
-        )
-        is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
-        names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
-        variables_note = f" (variables: {join_variable_names(names)})" if names else ""
-        message = f"its value changes{variables_note}, and {consumer} may still have the old one"
-        remedy = f"if it is a password, {DATABASE_HINT}"
-        if changeset.restores_secrets is not False and current.id not in list_guard_ids(tx):
-            remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
-    _add_hazard(changeset, f"secret {name}", message, remedy)
+        _add_hazard(changeset, f"secret {name}", message, remedy)
+    elif not _is_read_by_gateway_only(tx, current) and not _is_database_password(tx, current):
+        changeset.remarks.append(_describe_new_value(changeset, current, new))
+
+
+def _is_read_by_gateway_only(tx: Transaction, current: Secret) -> bool:
+    return not _list_consumers(tx, current) and current.id in list_guard_ids(tx)
+
+
+def _describe_new_value(changeset: Changeset, current: Secret, new: Secret) -> Remark:
+    tx = changeset.tx
+    stateful_services = [
+        service.spec.Name
+        for service in _list_consumers(tx, current)
+        if has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
+    ]
+    consumer = f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
+    is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
+    names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
+    variables_note = f" (variables: {join_variable_names(names)})" if names else ""
+    message = f"its value changes{variables_note}, and {consumer} may still have the old one"
+    remedy = f"if it is a password, {DATABASE_HINT}"
+    if changeset.restores_secrets is not False and current.id not in list_guard_ids(tx):
+        remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
+    return describe_guess(changeset.rules, f"secret {current.spec.Name}", message, remedy)
 
 
 def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretSpec) -> None:
@@ -216,6 +220,7 @@ def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -
 
 
 def _is_database_password(tx: Transaction, current: Secret) -> bool:
+    """Return whether a declared database reads a secret. checks/passwords.py judges those."""
     specs = (s.spec for s in _list_consumers(tx, current) if list_managed_passwords(s.spec))
     is_source = any(current.id in list_password_ids(s.TaskTemplate, s.Labels) for s in specs)
     return is_source and not _is_env_file(tx, current)
@@ -271,8 +276,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
             f"it is not rolled back: the services keep the present value, version "
             f"{get_number(tx.secrets, current)}, although the revision ran with version "
             f"{get_number(tx.secrets, version)}",
-            "none if the earlier code works with the present value. To return to the revision's "
-            "value, add --restore-secrets",
+            "if the earlier code needs that revision's value, add --restore-secrets",
         )
     return SavedContent(current.id, current.spec.Labels)
 

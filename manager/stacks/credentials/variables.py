@@ -107,8 +107,7 @@ def _keep(changeset: Changeset, history: CredentialHistory, spec: ServiceSpec) -
             HazardKind.CREDENTIAL,
             f"service {spec.Name}",
             f"it keeps the present credentials in {subject}, not the replaced ones",
-            "none if the present values are right. To return to the replaced values, use "
-            "--restore-secrets",
+            "if the replaced values are right, use --restore-secrets",
         )
         changeset.remarks.append(hazard)
     return kept

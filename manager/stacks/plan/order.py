@@ -135,7 +135,7 @@ def _list_early_services(
 ) -> set[str]:
     """Return the new services that may be undeclared dependencies of a gate.
 
-    A gate is a job that other services wait for (see core/phases.py). These services start ahead
+    A gate is a job that other services wait for. These services start ahead
     of their step if the gate is retried on failure, or on the stack's first deploy.
     """
     gates = graph.gates.intersection(changed)

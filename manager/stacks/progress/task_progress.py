@@ -29,10 +29,7 @@ from manager.rollouts.core.evidence import judge_service
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.progress.failed_tasks import describe_errors, list_failures
 from manager.stacks.progress.job_slots import get_progress_ns, sample_job_slots
-from manager.stacks.progress.ports import (
-    find_readiness_failure,
-    get_report_deadline_ns,
-)
+from manager.stacks.progress.ports import find_readiness_failure, get_report_deadline_ns
 from manager.stacks.progress.primaries import explain_missing_primary, needs_only_primary
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View

@@ -6,7 +6,7 @@
         └─ a newer revision, or another command changes a service ─► CANCELLED
 
 The revision is DEPLOYED meanwhile, so it holds up no other command. It keeps its baseline and its
-author's entitlements, so its rollback is that of a failed deploy (../watch.py).
+author's entitlements, so its rollback is that of a failed deploy (../rollback/undo.py).
 """
 
 from __future__ import annotations

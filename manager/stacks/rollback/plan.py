@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -96,12 +96,8 @@ def make_rollback_plan(
             remark.code == HazardKind.CREDENTIAL and remark.level is not RemarkLevel.NOTE
             for remark in remarks
         )
-        if keeps_values or earlier.snapshot.contents != before.snapshot.contents:
-            remarks.append(Remark.warning("", _ONLY_SECRETS_WARNING.format(number=earlier.number)))
-        elif not (request.Revision or changeset.rules.skips_equal_revisions):
-            remarks.append(
-                Remark.warning("", _EQUAL_REVISION_WARNING.format(number=earlier.number))
-            )
+        differs = keeps_values or earlier.snapshot.contents != before.snapshot.contents
+        remarks += _explain_no_change(changeset, earlier, request, differs_in_secrets=differs)
         remarks += iter_failed_release_hazards(tx, stack) if keeps_values and asks else ()
     summary = f"{ROLLBACK_SUMMARY}{earlier.number}"
     return Plan(
@@ -150,6 +146,22 @@ def simulate_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -
         ],
         Hazards=[*list_hazards(blocking), *list_hazards(map(Remark.as_advice, remarks))],
     )
+
+
+def _explain_no_change(
+    changeset: Changeset,
+    earlier: StackRevision,
+    request: StackRollbackRequest,
+    *,
+    differs_in_secrets: bool,
+) -> Iterator[Remark]:
+    latest = find_latest(changeset.tx, changeset.stack)
+    if latest and latest.state is DeployState.ROLLED_BACK and not request.Revision:
+        return  # the new revision only records that the earlier one serves again
+    if differs_in_secrets:
+        yield Remark.warning("", _ONLY_SECRETS_WARNING.format(number=earlier.number))
+    elif not (request.Revision or changeset.rules.skips_equal_revisions):
+        yield Remark.warning("", _EQUAL_REVISION_WARNING.format(number=earlier.number))
 
 
 def _allow_removals(comparison: Comparison, remarks: Sequence[Remark]) -> Sequence[Remark]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from enum import Enum
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.stacks.rules import StackRules
 
 
 class RollbackCause(Enum):
@@ -17,13 +20,11 @@ class RollbackCause(Enum):
 
 
 class KeptCredentials(Enum):
-    """Which secrets and credentials in variables stay. A later rotation stays in any case."""
+    """What happens to the secrets and the credentials in variables that a release has changed."""
 
-    PROVEN = auto()
-    """Those with which a job has reached a database; all with --keep-secrets."""
-    ALL = auto()
-    UNLESS_FAILED = auto()
-    """All but those whose rotation has failed; none with --restore-secrets."""
+    PROVEN = "go back, unless a job has reached a database with them or you add `--keep-secrets`"
+    ALL = "stay"
+    UNLESS_FAILED = "stay, unless their rotation has failed or you add `--restore-secrets`"
 
 
 class RollbackPolicy(Struct, frozen=True, kw_only=True):
@@ -41,7 +42,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
 POLICIES: Final = {
     RollbackCause.UNFINISHED_DEPLOY: RollbackPolicy(
-        keeps_counts=False,
+        keeps_counts=True,
         keeps_labels=False,
         keeps_guards=True,
         credentials=KeptCredentials.PROVEN,
@@ -56,3 +57,9 @@ POLICIES: Final = {
         credentials=KeptCredentials.UNLESS_FAILED,
     ),
 }
+
+
+def get_rollback_policy(cause: RollbackCause, rules: StackRules) -> RollbackPolicy:
+    """Return a cause's row, as a stack's defaults have it."""
+    is_older = cause is RollbackCause.UNFINISHED_DEPLOY and not rules.keeps_later_counts
+    return replace(POLICIES[cause], keeps_counts=False) if is_older else POLICIES[cause]

@@ -18,7 +18,12 @@ from manager.stacks.credentials.baseline import find_rotations, with_deployed_se
 from manager.stacks.credentials.secrets import keep_credentials, list_guard_ids
 from manager.stacks.credentials.unfinished import choose_credentials
 from manager.stacks.credentials.variables import keep_variables
-from manager.stacks.rollback.table import POLICIES, KeptCredentials, RollbackCause, RollbackPolicy
+from manager.stacks.rollback.table import (
+    KeptCredentials,
+    RollbackCause,
+    RollbackPolicy,
+    get_rollback_policy,
+)
 from manager.stacks.write.removal import list_new_service_ids
 from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
@@ -49,7 +54,7 @@ class Target(Struct, frozen=True):
 
 def build_target(changeset: Changeset, release: StackRevision, cause: RollbackCause) -> Target:
     """Return the target for undoing the services that a release has written."""
-    tx, policy = changeset.tx, POLICIES[cause]
+    tx, policy = changeset.tx, get_rollback_policy(cause, changeset.rules)
     release, credential_notes = _keep_credentials(changeset, release, policy.credentials)
     release = _keep_later_settings(tx, release, policy)
     guarded, notes, kept_ids = release, list[Remark](), set[str]()

@@ -18,7 +18,7 @@ from manager.rollouts.core.history import get_strategy_name
 from manager.secrets.core.revocations import reject_revoked_variables
 from manager.services.core.job_attempts import limit_scheduled_attempts
 from manager.services.core.services import check_service_spec
-from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
+from manager.services.core.spec_diff import diff_specs, is_same_release, keep_equivalent_template
 from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
@@ -32,7 +32,7 @@ from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService
 from manager.state.queries.revisions import record_revision
-from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
@@ -138,7 +138,8 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     spec = keep_equivalent_template(service.spec, spec)
     fields = _diff(tx, service.spec, spec)
     if not fields and (service.job is not None or not has_stalled(tx, service, tx.now_ns)):
-        _watch_if_updating(changeset, service)
+        if not _is_in_rotation_canary(tx, service):  # it may wait for a user, and no undo may
+            _watch_if_updating(changeset, service)
         return
     check_replacement(tx, service, spec)
     changeset.add_hazards(list_guard_hazards(service.spec, spec))
@@ -210,6 +211,13 @@ def _with_run_skipped(service: Service) -> Service:
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return service
     return replace(service, job=replace(service.job, is_waiting=True))
+
+
+def _is_in_rotation_canary(tx: Transaction, service: Service) -> bool:
+    rollout = active_rollout(tx, service.id)
+    return rollout is not None and is_same_release(
+        stable_service(tx, service, rollout).spec, service.spec
+    )
 
 
 def _watch_if_updating(changeset: Changeset, service: Service) -> None:

@@ -144,3 +144,20 @@ FAILURE_RATIOS: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+KEPT_COUNTS: Final = _stack_default(
+    "the rollback of a failed or aborted deploy, for a service that was scaled during the deploy",
+    "returns to the replicas from before the deploy",
+    "keeps the present replicas",
+)
+GUESSED_CREDENTIALS: Final = _stack_default(
+    "a plan with a changed secret or password that no known database reads, or that declares a "
+    "database whose password the running clients already have",
+    "has a hazard",
+    "has at most a note",
+)
+SCALING_DURING_UPDATES: Final = _gated(
+    "`docker service scale` during a rolling update",
+    "starts a new update, whose rollback returns to the running update's spec and the old count",
+    "joins the update, whose rollback returns to the earlier spec and keeps the new count",
+    affects=no_object,
+)

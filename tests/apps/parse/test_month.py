@@ -5,7 +5,7 @@ import json
 from wsproto import ConnectionType, WSConnection, events
 
 from tests.apps.application import Application
-from tests.apps.faults import HAZARD_FOR_EACH_SECRET, URL_IS_NOT_ROTATED
+from tests.apps.faults import URL_IS_NOT_ROTATED
 from tests.apps.runner import MonthTests
 
 _NOTES = "/parse/classes/Note"
@@ -23,7 +23,6 @@ class ParseServer(Application):
     wrong_secret = ("database_url", "mongodb://root:mistyped@db/parse?authSource=admin")
     faults = {
         "new_password": (URL_IS_NOT_ROTATED,),
-        "new_password_and_url": (HAZARD_FOR_EACH_SECRET,),
         "new_password_in_canary": (URL_IS_NOT_ROTATED,),
     }
 

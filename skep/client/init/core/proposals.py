@@ -18,6 +18,7 @@ from skep.api.labels.backups import select_backup_labels
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.readiness import list_web_ports
+from skep.api.recipes.recipe import RECIPES
 from skep.client.compose.core.readers import LABEL_BLOCK
 from skep.client.compose.core.values import Section
 from skep.client.init.core.health_checks import BaseImage, choose_database_test, choose_http_test
@@ -147,6 +148,8 @@ def _propose_database(name: str, service: Section, image: BaseImage) -> Proposal
     ):
         return None
     reason = "its kind of database, which enables a health check, consistent backups and one writer"
+    if RECIPES[kind].changed_by == "recipe":
+        reason += ". It then sets the file's password at each start, so a deploy may ask first"
     return Proposal(
         Topic.DATABASE, "services", name, reason, {LABEL_BLOCK: {"database": kind.value}}
     )

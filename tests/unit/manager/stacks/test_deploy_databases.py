@@ -285,7 +285,7 @@ def test_password_that_no_server_can_take_is_refused(shop, key):
     ("before", "after", "text"),
     [
         (release_with(*MONGO), release_with(*MONGO, b"new"), "in the database first"),
-        (release(b"old", kind=""), release(b"old"), "manual change"),
+        (release(b"old", kind="", Secrets=[]), release(b"old", Secrets=[]), "manual change"),
         (release(b"old"), release(b"new", Env=["URL=pg://postgres:old@db"]), "to shop_web too"),
         (release(b"old"), release(b"new", client_labels=CANARY), "--skip-canary"),
     ],

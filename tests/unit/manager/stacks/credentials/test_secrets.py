@@ -343,14 +343,14 @@ def test_removal_of_a_secret_with_all_versions_forgets_its_values(shop: Shop) ->
         ("MYSQL_ALLOW_EMPTY_PASSWORD", [Mount(Type="volume", Target="/data")], False),
     ],
 )
-def test_changed_password_of_a_service_with_data_is_a_hazard(
+def test_changed_password_of_a_service_with_data_is_a_hazard_up_to_0_5(
     shop: Shop, variable, mounts, is_hazard
 ) -> None:
     def database(value: str) -> StackSpec:
         spec = service("db", mode=replicas(0))
         return stack(with_container(spec, Env=[f"{variable}={value}"], Mounts=mounts))
 
-    shop.deploy(database("first"))
+    shop.deploy(database("first"), Defaults=StackDefaults.V0_5)
 
     hazards = [h for h in shop.plan(database("second")).Hazards if h.Kind == "credential"]
 
@@ -358,9 +358,9 @@ def test_changed_password_of_a_service_with_data_is_a_hazard(
     assert "second" not in repr(hazards)
 
 
-def test_new_value_of_a_secret_is_a_hazard(shop: Shop) -> None:
+def test_new_value_of_a_secret_is_a_hazard_up_to_0_5(shop: Shop) -> None:
     assert shop.plan(release("v1", 1)).Hazards == []
-    shop.deploy(release("v1", 1))
+    shop.deploy(release("v1", 1), Defaults=StackDefaults.V0_5)
 
     [hazard] = shop.plan(release("v1", 2)).Hazards
 
@@ -417,8 +417,8 @@ def test_old_file_of_variables_with_a_new_line_does_not_undo_a_rotation(shop: Sh
         stack(web, key=b"DB_PASSWORD=%s\nMODE=a\nNEW=1" % v) for v in (b"leaked", b"fresh")
     )
 
-    [error], [hazard] = shop.plan(old).Errors, shop.plan(updated).Hazards
+    [error], note = shop.plan(old).Errors, shop.plan(updated).Notes[0]
 
     assert "values that a rotation has replaced (DB_PASSWORD)" in error
-    assert "its value changes (variables: MODE, NEW)" in hazard.Message
+    assert "its value changes (variables: MODE, NEW)" in note.Message
     assert (shop.plan(updated).Errors, shop.plan(old, RestoreSecrets=True).Errors) == ([], [])
