@@ -24,7 +24,7 @@ from manager.stacks.core.remarks import Remark
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_services
-from skep.api.databases import find_declared_server
+from skep.api.databases import find_declared_server, is_database_server
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_QUERY, BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE
@@ -132,8 +132,16 @@ def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[
         yield Remark.note(
             "health",
             subject,
-            "no `healthcheck`, so unless the image has one, a deploy checks only the ports",
-            "`skep init` proposes a check",
+            "without a health check in the file or the image, a deploy checks only the ports",
+            "add a `healthcheck`",
+        )
+    if _is_database_server(spec) and any(_is_open_everywhere(spec, port) for port in ports):
+        yield Remark.note(
+            "port",
+            subject,
+            "the database's published port is open on every node, also to other machines",
+            "the stack's services need no `ports` to reach it, and `127.0.0.1:PORT:PORT` admits "
+            "only the nodes themselves",
         )
     is_guessed = has_several_nodes and not INGRESS_POLICY.is_set(spec.Labels)
     if is_guessed and any(_hides_clients(spec, port) for port in ports):
@@ -144,6 +152,23 @@ def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[
             "set `x-skep: {ingress.policy: local}` to serve only on the tasks' nodes, or "
             "`cluster` to confirm",
         )
+
+
+def _is_database_server(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and is_database_server(
+        container.Image, (*(container.Command or ()), *(container.Args or ())), spec.Labels
+    )
+
+
+def _is_open_everywhere(spec: ServiceSpec, port: PortConfig) -> bool:
+    """Return whether the routing mesh serves a port on all addresses of all nodes."""
+    address = f":{port.PublishedPort or port.TargetPort}/"
+    return (
+        port.PublishMode != "host"
+        and INGRESS_POLICY.read(spec.Labels) != "local"
+        and address not in spec.Labels.get(PUBLISH_ADDRESS.name, "")
+    )
 
 
 def _hides_clients(spec: ServiceSpec, port: PortConfig) -> bool:

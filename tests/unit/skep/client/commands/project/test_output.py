@@ -129,3 +129,18 @@ def test_failed_replacement_in_a_bake_names_the_serving_revision(project, shop):
 
     assert "Stack shop runs the release of revision 1 " in output
     assert project.images == {"v1"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_open"),
+    [
+        ("image: 'postgres:17', ports: ['5432:5432']", True),
+        ("image: 'postgres:17', ports: ['127.0.0.1:5432:5432']", False),
+        ("image: 'postgres:17', ports: ['5432:5432'], x-skep: {ingress.policy: local}", False),
+        ("image: web, ports: ['5432:5432']", False),
+    ],
+)
+def test_plan_says_that_a_published_database_is_open(project, settings, is_open):
+    Path("compose.yaml").write_text(f"services: {{db: {{{settings}}}}}")
+
+    assert ("is open on every node" in project.skep("plan --resolve-image=never")) == is_open
