@@ -78,15 +78,10 @@ class NoRollout(NotFound):
         )
 
 
-def inspect_rollout(env: RolloutsEnv, ref: str, *, lists_tasks: bool = False) -> RolloutStatus:
+def inspect_rollout(env: RolloutsEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
-    rollout = resolve_rollout(view, ref)
-    status = _to_api(env, view, rollout)
-    if not lists_tasks or rollout.is_finished:
-        return status
-    canary_tasks, _ = split_canary_and_stable(view, view.services.require(rollout.id))
-    return replace(status, NewTaskIDs=sorted(task.id for task in canary_tasks))
+    return _to_api(env, view, resolve_rollout(view, ref))
 
 
 def list_rollouts(env: RolloutsEnv) -> list[RolloutStatus]:

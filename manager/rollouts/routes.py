@@ -41,11 +41,10 @@ async def get_rollouts(env: Env) -> JsonResponse:
 
 
 @router.get("/services/{ref}/rollout", openapi_extra=describe(RolloutStatus))
-async def get_rollout(request: Request, ref: str, query: Query, env: Env) -> JsonResponse:
+async def get_rollout(request: Request, ref: str, env: Env) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
-    status = inspect_rollout(env, ref, lists_tasks=query.boolean("tasks"))
-    return JsonResponse(replace(status, IsStale=is_stale))
+    return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
 
 
 @router.get("/services/{ref}/rollout/series", openapi_extra=describe(RolloutSeries))

@@ -339,6 +339,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.releases": {"StackRelease": classify("Commit Message")},
     "skep.api.types.rollouts": {
+        "RolloutProgress": classify("WaitsFor", Message=MESSAGE),
         "RolloutSide": classify("Side"),
         "RolloutCheck": classify("Name State Values", Message=MESSAGE),
         "RolloutResult": classify("Strategy State StableImage NewImage StartedAt EndedAt", Reason=MESSAGE),

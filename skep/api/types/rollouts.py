@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import UNSET, Struct, UnsetType, field
+from msgspec import Struct, field
 
 from skep.api.types.releases import StackRelease
 
@@ -108,7 +108,6 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
         managers run release 0.4.0 or later.
     NotificationError: the last notification of this rollout that was not delivered, and the cause.
     StableRelease, NewRelease: the stack's revisions that deployed the service's two revisions.
-    NewTaskIDs: the tasks of the canary's side; only if the request has `tasks=true`.
     """
 
     Service: str
@@ -131,7 +130,6 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     NotificationError: str = ""
     StableRelease: StackRelease | None = None
     NewRelease: StackRelease | None = None
-    NewTaskIDs: list[str] | UnsetType = UNSET
     Sides: list[RolloutSide] = field(default_factory=list)
     Checks: list[RolloutCheck] = field(default_factory=list)
 

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_6 import RUNNING_TASKS_IN_PS
 from skep.api.types.rollouts import RolloutStatus
 from skep.api.types.services import Service
-from skep.api.types.tasks import Task
+from skep.api.types.summaries import SummaryPage, TaskSummary
 from skep.client.command import Command
 from skep.client.commands.listings import STACK_PS, add_task_flags, fetch_stack_tasks, print_tasks
 from skep.client.commands.project.lookup import find_service, require_service
 from skep.client.commands.project.verb import add_project_flags, open_stack
 from skep.client.commands.stacks import logs
-from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.core.listing_rows import TaskNotes, select_current_tasks
 
@@ -42,25 +41,27 @@ def _list_tasks(args: argparse.Namespace) -> int | None:
         if not (args.all or args.filter):
             tasks = select_current_tasks(tasks)
         ports = {service.ID: service.Endpoint.Ports for service in services}
-        notes = TaskNotes(ports, _fetch_sides(api, tasks, services))
+        notes = TaskNotes(ports, _fetch_sides(api, services))
         print_tasks(api, args, tasks, services, should_truncate=not args.no_trunc, notes=notes)
         return None
 
 
-def _fetch_sides(
-    api: ApiClient, tasks: Sequence[Task], services: Sequence[Service]
-) -> dict[str, str]:
+def _fetch_sides(api: ApiClient, services: Sequence[Service]) -> dict[str, str]:
     """Return the side of each task whose service has a rollout in progress."""
     rollouts = fetch_if_allowed(api, "/cluster/rollouts", list[RolloutStatus]) or ()
-    names = {rollout.Service for rollout in rollouts}
-    sides: dict[str, str] = {}
-    for service in (service for service in services if service.Spec.Name in names):
-        path = api_path("services", service.ID, "rollout")
-        new_ids = api.get(path, RolloutStatus, query={"tasks": True}).NewTaskIDs
-        if new_ids is not UNSET:  # the rollout may have just ended
-            sides |= {task.ID: "stable" for task in tasks if task.ServiceID == service.ID}
-            sides |= dict.fromkeys(new_ids, "canary")
-    return sides
+    names = {rollout.Service for rollout in rollouts} & {service.Spec.Name for service in services}
+    return {task.ID: task.Side for name in names for task in _iter_summaries(api, name)}
+
+
+def _iter_summaries(api: ApiClient, service: str) -> Iterator[TaskSummary]:
+    offset = 0
+    while True:
+        query = {"service": service, "offset": offset}
+        page = api.get("/cluster/summary/tasks", SummaryPage[TaskSummary], query=query)
+        yield from page.Items
+        offset += len(page.Items)
+        if not page.Items or offset >= page.Total:
+            return
 
 
 def _add_logs_arguments(parser: argparse.ArgumentParser) -> None:

@@ -768,7 +768,6 @@ export interface RolloutStatus {
   NotificationError: string;
   StableRelease: StackRelease | null;
   NewRelease: StackRelease | null;
-  NewTaskIDs?: Array<string>;
   Sides: Array<RolloutSide>;
   Checks: Array<RolloutCheck>;
 }
