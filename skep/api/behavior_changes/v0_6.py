@@ -161,3 +161,9 @@ SCALING_DURING_UPDATES: Final = _gated(
     "joins the update, whose rollback returns to the earlier spec and keeps the new count",
     affects=no_object,
 )
+NOTIFIED_WAITS: Final = _gated(
+    "a rollout's step that has had its time, but too few requests",
+    "sends no notification until it pauses at its deadline",
+    "sends one when the wait begins",
+    affects=services(predicates.has_rollouts),
+)

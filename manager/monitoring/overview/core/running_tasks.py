@@ -7,17 +7,21 @@ from typing import Final, TypeAlias
 
 from manager.inventory.core.mounts import list_task_mounts
 from manager.monitoring.overview.core.crashes import describe_error
+from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.reporting.finding import FindingSubject, format_span, suggest_ps_command
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.releases import find_release
 from manager.state.queries.revisions import find_revision_number
+from manager.state.queries.stacks import find_latest, list_revisions
 from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, HealthReport, TaskFault, TaskProblem
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.tasks import OUT_OF_MEMORY, TaskState
 
 TaskProblems: TypeAlias = Sequence[tuple[Task, TaskProblem]]
@@ -42,12 +46,29 @@ def check_traffic(
         yield reporter.report(
             problem.level,
             problem.reason,
-            problem.message + origin,
+            problem.message + (origin if old_task else _suggest_rollback(reporter, problem)),
             _suggest_log_command(reporter.service.spec.Name, problem),
             task_id=problem.task_id,
             started_ns=problem.relapsed_ns or problem.started_ns,
             old_task=old_task,
         )
+
+
+def _suggest_rollback(reporter: ServiceReporter, problem: TrafficProblem) -> str:
+    """Name the way back if errors began with the stack's newest release of the service."""
+    view, stack = reporter.view, reporter.service.spec.Labels.get(NAMESPACE_LABEL, "")
+    if problem.reason != ERROR_RATE or not stack:
+        return ""
+    origin = find_origin_revision(view, stack, reporter.service)
+    deployed = [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
+    if origin is None or len(deployed) < 2 or origin != find_latest(view, stack):
+        return ""
+    has_begun_with_it = (
+        origin.meta.created_ns <= problem.started_ns <= origin.progress_ns + WINDOW_NS
+    )
+    if origin != deployed[-1] or origin.restored_number or not has_begun_with_it:
+        return ""
+    return f"; `skep stack rollback {stack}` undoes revision {origin.number}"
 
 
 def _suggest_log_command(name: str, problem: TrafficProblem) -> str:

@@ -17,9 +17,12 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import FULL_SHARE, Notification, Rollout, RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import has_progressed, is_halted
+from skep.api.behavior_changes.v0_6 import NOTIFIED_WAITS
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER
+from skep.api.reasons.updates import RolloutReason
 from skep.api.types.releases import StackRelease
 from skep.api.types.rollouts import RolloutResult, RolloutSide
 from skep.process.printable import sanitize_line
@@ -32,12 +35,12 @@ _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 
 def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
-    """Return the rollout to store, with a notification enqueued if it has progressed."""
+    """Return the rollout to store, with a notification enqueued if it has progressed or stalled."""
     stored = tx.rollouts.get(rollout.id)
     if stored is not None:
         error = stored.notify_error if stored.canary == rollout.canary else ""
         rollout = replace(rollout, notifications=stored.notifications, notify_error=error)
-        if not has_progressed(stored, rollout):
+        if not (has_progressed(stored, rollout) or _begins_to_wait(tx, stored, rollout)):
             return rollout
     is_off = find_webhook_labels(tx, ROLLOUT_RECEIVER, service) is None
     if is_off or tx.schema < FIELDS[Rollout]["notifications"]:
@@ -50,6 +53,12 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
     queue.remove(dropped)
     error = f"{_describe(dropped)} was dropped: more than {MAX_QUEUED} notifications were waiting"
     return replace(rollout, notifications=queue, notify_error=error)
+
+
+def _begins_to_wait(tx: Transaction, stored: Rollout, rollout: Rollout) -> bool:
+    """Return whether a step has had its time, and now waits for requests that may never come."""
+    is_new = RolloutReason.WAITING_FOR_REQUESTS in rollout.wait_reasons - stored.wait_reasons
+    return is_new and not is_change_disabled(tx, NOTIFIED_WAITS)
 
 
 def finish_notification(tx: Transaction, service_id: str, sent: Notification, error: str) -> None:

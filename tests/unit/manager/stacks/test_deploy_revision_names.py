@@ -73,3 +73,21 @@ def test_errors_of_the_old_tasks_are_not_blamed_on_the_canary(shop, image):
 
     assert (FIX in finding.After) is (image == "v2")
     assert ("revision 2 (Add a search)" in finding.Message) is (image == "v1")
+
+
+@pytest.mark.parametrize(
+    ("images", "age_s", "is_named"),
+    [(["v1", "v2"], 0, True), (["v1"], 0, False), (["v1", "v2"], 3600, False)],
+)
+def test_errors_that_began_with_a_release_name_its_rollback(shop, images, age_s, is_named):
+    for image in images:
+        shop.deploy(stack(service("web", image)))
+    now_ns = shop.env.store.now_ns()
+    problem = TrafficProblem(
+        level=FindingLevel.ERROR, reason=ERROR_RATE, message="", started_ns=now_ns - age_s * 10**9
+    )
+    reporter = ServiceReporter(shop.view, shop.get("web"), RecentChanges(shop.view), now_ns)
+
+    (finding,) = check_traffic(reporter, [problem])
+
+    assert ("`skep stack rollback shop` undoes revision 2" in finding.Message) is is_named
