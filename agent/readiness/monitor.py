@@ -93,6 +93,21 @@ class ReadinessMonitor:
         finally:
             set_notice("")
 
+    async def compare_after_reload(self, container_id: str) -> str:
+        """Wait until a reloaded task answers as before; return its regression, if any.
+
+        The task has traffic meanwhile, so no fault gets more than the grace period.
+        Errors:  NoSuchContainer.
+        """
+        if self.report is None or not self._check.sends_requests:
+            return ""
+        trial = ReadinessMonitor(self._probes, self._clock, self._task, None)
+        trial._check = ReadinessCheck(
+            baseline=self.report, timeout_s=int(GRACE_S), sends_requests=True, needs_all_ports=True
+        )
+        trial._begin(container_id)
+        return await trial._poll_until_ready(container_id, lambda _notice: None)
+
     async def watch(
         self, container_id: str, on_report: Callable[[ReadinessReport | None], Awaitable[None]]
     ) -> Never:

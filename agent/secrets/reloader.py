@@ -1,7 +1,8 @@
 """Reload a running task's secrets and configs: replace its files, signal it, and check its health.
 
 The managers request a *reload* by sending the task with new references and a new `ReloadNumber`.
-The node reports twice: when the task was signalled, and when it has stayed healthy afterwards.
+The node reports twice: when the task was signalled, and when it has stayed healthy afterwards,
+and answers as it did before.
 """
 
 from __future__ import annotations
@@ -49,9 +50,15 @@ class ReloaderEnv:
 
 
 class Reloader:
-    """Keeps one task's secret and config files up to date."""
+    """Keeps one task's secret and config files up to date.
 
-    def __init__(self, env: ReloaderEnv, task: AssignedTask) -> None:
+    find_regression:  takes the container's id, and returns how it answers worse than before, or "".
+    """
+
+    def __init__(
+        self, env: ReloaderEnv, task: AssignedTask, find_regression: Callable[[str], Awaitable[str]]
+    ) -> None:
+        self._find_regression = find_regression
         self._env = env
         self._task = task
         self._changed = Notifier()
@@ -108,7 +115,8 @@ class Reloader:
             await report(ReloadStatus(Number=number))
             await self._env.clock.sleep(SETTLE_S)
             if await self._env.executor.wait_next_check(self._require_container()):
-                await report(ReloadStatus(Number=number, IsHealthy=True))
+                fault = await self._find_regression(self._require_container())
+                await report(ReloadStatus(Number=number, IsHealthy=not fault, Err=fault))
         except NoSuchContainer:
             return  # the task's controller reports the missing container
         except SkepError as error:

@@ -50,6 +50,7 @@ from agent.tasks.runner import RuntimeController, TaskRunner
 from agent.volumes.node_volumes import NodeVolumes
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest, HeartbeatRequest
+from skep.api.behavior_changes.v0_6 import COMPARED_RELOADS
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
@@ -378,6 +379,13 @@ class TaskWorker:
         if _is_manager_status_stale(status, task.Status):
             self._reporter.report(task.ID, status)
 
+    async def _compare_after_reload(
+        self, monitor: ReadinessMonitor | None, container_id: str
+    ) -> str:
+        if monitor is None or COMPARED_RELOADS.is_disabled_at(self._env.get_compatibility_level()):
+            return ""
+        return await monitor.compare_after_reload(container_id)
+
     def _add(self, task: AssignedTask, status: TaskStatus) -> TaskRunner:
         readiness = None
         if self._env.probes is not None and _may_have_clients(task):
@@ -388,7 +396,9 @@ class TaskWorker:
             self._create_controller(task, readiness),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._on_status,
-            Reloader(self._reloader_env, task) if _may_reload(task) else None,
+            Reloader(self._reloader_env, task, partial(self._compare_after_reload, readiness))
+            if _may_reload(task)
+            else None,
             readiness,
         )
         if self._env.replication is not None and has_role_probe(task.ServiceLabels):

@@ -26,7 +26,7 @@ from manager.orchestrator.core.actions import (
     SetWaitReason,
     UndoRotation,
 )
-from manager.orchestrator.core.failed_rotations import undo_rotation
+from manager.orchestrator.core.failed_rotations import list_working_ids, undo_rotation
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
@@ -35,7 +35,7 @@ from manager.orchestrator.core.started_releases import with_started_release
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.objects.task import Task
+from manager.state.objects.task import Task, TaskReload
 from manager.state.queries.revisions import ROLLBACK_AUTHOR, delete_revisions, record_revision
 from manager.state.queries.task_state import reject_task
 from skep.api.cluster_errors import InvalidSpec
@@ -110,7 +110,11 @@ def _create_tasks(tx: Transaction, tasks: list[Task]) -> None:
 def _reload_task(tx: Transaction, action: ReloadTask) -> None:
     task = tx.tasks.get(action.task_id)
     if task is not None and task.status.State is TaskState.RUNNING:
-        tx.tasks.update(request_reload(task, action.spec, action.spec_version, action.requested_ns))
+        may_store = tx.schema >= FIELDS[TaskReload]["working_ids"]
+        ids = list_working_ids(task, action.requested_ns) if may_store else []
+        tx.tasks.update(
+            request_reload(task, action.spec, action.spec_version, action.requested_ns, ids)
+        )
 
 
 def _apply_service_action(

@@ -12,18 +12,24 @@ from msgspec.structs import replace
 from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS
 from manager.orchestrator.core.database_passwords import changes_client_password
-from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
-from manager.orchestrator.core.draft import get_slot_key, task_order
+from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.immediate import has_rollback_status
+from manager.orchestrator.core.readiness import has_only_started
+from manager.orchestrator.core.reload_progress import get_ready_ns, has_reload_failed
 from manager.orchestrator.core.spec_versions import (
     get_secondary_version,
     next_spec_version,
     replace_versions_in_rollout,
     with_version_ids,
 )
-from manager.orchestrator.core.update_progress import ROLLED_BACK_MESSAGE, get_running_update
+from manager.orchestrator.core.update_progress import ROLLED_BACK_MESSAGE
+from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.state.core.query import View
-from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
+from manager.state.core.secret_references import (
+    clear_version_ids,
+    list_secret_and_config_ids,
+    replace_version_ids,
+)
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
@@ -31,40 +37,41 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import ROLLBACK_AUTHOR, record_revision
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.secret_versions import find_newest_versions
+from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.contents import Cause
 from skep.api.types.services import UpdateState, UpdateStatus
-from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
 
 def find_working_versions(
     view: View, service: Service, stable: Service | None, tasks: Sequence[Task]
 ) -> dict[str, str]:
-    """Map each rotated version with which a task has failed to the version that worked.
+    """Map each rotated version with which a task has failed to the version that worked last.
 
-    The result holds only current versions as keys, so an undo that fails is not undone again.
+    Each working version is older than the rotated one, so a series of undos ends.
     stable:  during a rollout, the service with its stable spec, whose tasks then decide.
     """
     version = stable or service
-    ids = list_secret_and_config_ids(version.spec.TaskTemplate)
-    if not ids or (stable is None and get_running_update(service) is None):
+    template = version.spec.TaskTemplate
+    ids = list_secret_and_config_ids(template)
+    if not ids or service.job is not None or (stable is None and is_update_paused(service)):
         return {}
     failed = [t for t in tasks if t.spec_version == version.spec_version and has_failed(t)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
         return {}
-    working = _find_working_spec(service, stable, tasks, max(failed, key=task_order))
-    newest = {} if working is None else find_newest_versions(view, working)
+    is_release_new = stable is None and has_unfinished_update(service)
+    worked = _list_working_ids(version, tasks, max(map(_get_failure_ns, failed)), is_release_new)
     working_versions = {
-        new.id: old_id
-        for old_id, new in newest.items()
-        if new.id in ids and _is_rotated(service, new)
+        new.id: old.id
+        for new in filter(None, (_get_version(view, id_) for id_ in ids))
+        for old in filter(None, (_get_version(view, id_) for id_ in worked))
+        if _is_rotation(old, new)
     }
-    template = version.spec.TaskTemplate
     # A database may already have replaced its password. The command then undoes all services.
     is_password = changes_client_password(
         view, replace_version_ids(template, working_versions), template
@@ -78,43 +85,63 @@ def has_failed(task: Task) -> bool:
     return has_ended or (task.reload is not None and task.reload.failed_ns > 0)
 
 
-def has_worked(task: Task) -> bool:
-    """Return whether a task has run without an early exit, and no port is known to have a fault."""
-    if not task.running_ns or (task.reload is not None and task.reload.failed_ns):
+def has_worked(task: Task, now_ns: int) -> bool:
+    """Return whether a task has answered, or has outlasted an early exit without a known fault."""
+    report = task.status.Readiness
+    if not task.running_ns or (report is not None and report.has_fault):
         return False
-    if has_failed(task):
-        return task.ended_ns - task.running_ns >= EARLY_EXIT_NS
-    return task.status.Readiness is None or not task.status.Readiness.has_fault
+    has_answered = report is not None and is_target(task) and not has_only_started(task)
+    return has_answered or (task.ended_ns or now_ns) - task.running_ns >= EARLY_EXIT_NS
 
 
-def _find_working_spec(
-    service: Service, stable: Service | None, tasks: Sequence[Task], failed: Task
-) -> TaskSpec | None:
-    """Return the spec that the failed task has replaced, if only its secrets or configs differ."""
-    version = stable or service
-    for task in sorted(filter(is_target, tasks), key=task_order):
-        if has_older_versions(version, task) or (stable and has_older_versions(service, task)):
-            return task.spec
-    slot = [task for task in tasks if get_slot_key(task) == get_slot_key(failed)]
-    # A slot of a replicated service also holds a canary task, which is stopped for nothing.
-    worked = (
-        [] if stable and failed.slot else [t for t in slot if t is not failed and has_worked(t)]
-    )
-    if worked and has_older_versions(version, last := max(worked, key=task_order)):
-        return last.spec
-    # A reload has overwritten the task's spec, or the cluster keeps no history of tasks.
-    previous = service.previous_spec
-    if stable or previous is None or differs_beyond_versions(service.spec, previous):
-        return None
-    return previous.TaskTemplate
+def list_working_ids(task: Task, now_ns: int) -> list[str]:
+    """Return the secrets and configs with which a task has last worked; [] if it never has."""
+    reload = task.reload
+    if reload is not None and (reload.failed_ns or not reload.healthy_ns):
+        return reload.working_ids
+    if reload is not None and has_failed(task) and has_reload_failed(task, EARLY_EXIT_NS):
+        return reload.working_ids
+    return list_secret_and_config_ids(task.spec) if has_worked(task, now_ns) else []
 
 
-def _is_rotated(service: Service, version: Secret | Config) -> bool:
-    """Return whether a version is current by a rotation. A deploy undoes its own versions."""
-    cause = version.records[-1].cause if version.records else Cause.UNKNOWN
-    if cause is Cause.ROLLBACK:
-        return not has_rollback_status(service)
-    return cause is not Cause.STACK_DEPLOY
+def _list_working_ids(
+    version: Service, tasks: Sequence[Task], now_ns: int, is_release_new: bool
+) -> list[str]:
+    """Return the secrets and configs that worked before those of `version`; [] if none is suspect.
+
+    New code that no task has run is itself the suspect, and the update's failure action applies.
+    """
+    template = version.spec.TaskTemplate
+    worked = sorted((task for task in tasks if list_working_ids(task, now_ns)), key=get_ready_ns)
+    if worked:
+        code = clear_version_ids(template)
+        same_code = [task for task in worked if clear_version_ids(task.spec) == code]
+        # A rotation that has succeeded stays, since the older value may have leaked.
+        has_succeeded = list_working_ids(worked[-1], now_ns) == list_secret_and_config_ids(template)
+        if has_succeeded or (is_release_new and not same_code):
+            return []
+        return list_working_ids((same_code or worked)[-1], now_ns)
+    previous = version.previous_spec  # the cluster may keep no history of tasks
+    if previous is None or differs_beyond_versions(version.spec, previous):
+        return []
+    return list_secret_and_config_ids(previous.TaskTemplate)
+
+
+def _get_failure_ns(task: Task) -> int:
+    return task.ended_ns or (task.reload.failed_ns if task.reload else 0)
+
+
+def _get_version(view: View, id_: str) -> Secret | Config | None:
+    return view.secrets.get(id_) or view.configs.get(id_)
+
+
+def _is_rotation(old: Secret | Config, new: Secret | Config) -> bool:
+    """Return whether `new` has followed `old` by a rotation. A deploy undoes its own versions."""
+    if type(old) is not type(new) or get_original_name(old) != get_original_name(new):
+        return False
+    if not new.records or new.records[-1].cause is Cause.STACK_DEPLOY:
+        return False
+    return not old.records or old.records[-1].number < new.records[-1].number
 
 
 def undo_rotation(tx: Transaction, service: Service, action: UndoRotation) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from manager.orchestrator.core.actions import DeleteTask
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.failed_rotations import list_working_ids
 from manager.orchestrator.core.view import ServiceView
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -58,12 +59,18 @@ def _select_tasks_to_prune(view: ServiceView, tasks: list[Task], history_limit: 
     tasks.sort(key=lambda task: (task.meta.created_ns, task.id))
     *older, last = tasks
     history = [
-        task.id
+        task
         for task in older
         if _is_reapable(task) and not _is_monitored_by_update(view.service, task)
     ]
-    limit = max(history_limit - _is_reapable(last), 0)
-    return history[: max(len(history) - limit, 0)]
+    excess = len(history) - max(history_limit - _is_reapable(last), 0)
+    if excess <= 0:
+        return []
+    # The last task that has worked goes last: a failed rotation returns to its secrets.
+    if worked := [task for task in history if list_working_ids(task, task.ended_ns)]:
+        kept = max(worked, key=lambda task: task.ended_ns)
+        history.sort(key=lambda task: task is kept)
+    return [task.id for task in history[:excess]]
 
 
 def _is_reapable(task: Task) -> bool:

@@ -10,6 +10,8 @@ The request updates the task's spec immediately. Status reports from the node dr
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -18,12 +20,15 @@ from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskSpec, TaskState
 
 
-def request_reload(task: Task, spec: TaskSpec, spec_version: int, now_ns: int) -> Task:
+def request_reload(
+    task: Task, spec: TaskSpec, spec_version: int, now_ns: int, working_ids: Sequence[str] = ()
+) -> Task:
     """Return a task with the new spec, and a request to reload its secrets and configs."""
     reload = TaskReload(
         number=get_reload_number(task) + 1,
         requested_ns=now_ns,
         notified_ids=list_notified_ids(task),
+        working_ids=[*working_ids],
     )
     return replace(task, spec=spec, spec_version=spec_version, reload=reload)
 

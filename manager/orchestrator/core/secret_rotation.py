@@ -16,6 +16,7 @@ from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.update_progress import (
     are_unproven,
     describe_failure,
+    get_running_update,
     has_failed_early,
 )
 from manager.orchestrator.drain.core.lifecycle import is_healthy
@@ -66,20 +67,21 @@ def _is_tried(draft: ServiceDraft, slots: tuple[list[Task], ...], *, is_canary: 
 
 
 def undo_failed_rotation(draft: ServiceDraft) -> bool:
-    """Undo a rotation with which a rollout's stable task has failed; return whether it did.
+    """Undo a failed rotation that no rolling update judges; return whether there was one.
 
-    A canary task that fails with it fails the rollout, since the stable tasks have accepted it.
+    Such a rotation began during a rollout, which may have ended since. A canary task that fails
+    with it fails the rollout instead, since the stable tasks have accepted the version.
     """
-    stable, working_versions = draft.view.stable, draft.view.working_versions
-    if stable is None or not working_versions:
+    version, working_versions = draft.view.stable or draft.service, draft.view.working_versions
+    if not working_versions or (draft.view.stable is None and get_running_update(draft.service)):
         return False
     policy = update_policy(draft.service.spec, is_rollback=False)
     for tasks in draft.slots().values() if policy.action is not FailureAction.CONTINUE else ():
-        tries = [task for task in tasks if task.spec_version == stable.spec_version]
+        tries = [task for task in tasks if task.spec_version == version.spec_version]
         failed = [t for t in tries if has_failed_early(t, policy) and _is_own_failure(t)]
         if failed:
             cause = describe_failure(failed[0])
-            draft.add_action(UndoRotation(stable.id, working_versions, cause))
+            draft.add_action(UndoRotation(version.id, working_versions, cause))
             return True
     return False
 

@@ -39,7 +39,7 @@ from manager.orchestrator.core.handover import (
     list_handovers,
     replace_stop_first,
 )
-from manager.orchestrator.core.immediate import has_rollback_status, is_rolling_back_immediately
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.reload_planning import try_reload
 from manager.orchestrator.core.restart import is_finished
@@ -379,7 +379,7 @@ def _is_first_try(
         return False
     is_untried = progress.updated == progress.busy + len(progress.failed)
     is_serving = any(map(_has_healthy_old_task, slots.values())) or bool(draft.omitted.outdated)
-    return is_untried and is_serving and not has_rollback_status(draft.service)
+    return is_untried and is_serving
 
 
 def _has_healthy_old_task(slot: _Slot) -> bool:

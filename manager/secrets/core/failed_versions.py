@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
 from manager.orchestrator.core.draft import with_task_spec
-from manager.orchestrator.core.failed_rotations import has_failed, has_worked
+from manager.orchestrator.core.failed_rotations import has_failed, has_worked, list_working_ids
 from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -38,9 +38,9 @@ def _never_worked(tx: Transaction, service: Service, version_id: str) -> bool:
     """Return whether no task has worked with a version, although the same code works without."""
     tasks = tx.tasks.by(service=service.id)
     tries = [task for task in tasks if references_any(task.spec, {version_id})]
-    if any(map(has_worked, tries)):
+    if any(version_id in list_working_ids(task, tx.now_ns) for task in tries):
         return False
-    others = {task.spec_version: task for task in tasks if has_worked(task)}
+    others = {task.spec_version: task for task in tasks if has_worked(task, tx.now_ns)}
     return any(
         has_older_versions(with_task_spec(service, failed), other)
         for failed in {task.spec_version: task for task in tries if has_failed(task)}.values()

@@ -28,7 +28,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
-from manager.state.queries.rollouts import active_rollout, awaits_dependency, is_halted
+from manager.state.queries.rollouts import active_rollout, awaits_dependency, describe, is_halted
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
@@ -200,14 +200,22 @@ def _assess_later_change(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> tuple[ServiceState, str] | None:
     """Assess a spec change made during the deploy, ignoring scaling and secret rotations."""
-    status = service.update_status
-    if status is not None and has_rollback_status(service):
-        return ServiceState.FAILED, status.Message
     spec, baseline = with_network_names(view, service.spec), revision.baseline
-    target = baseline if revision.state is DeployState.ROLLING_BACK else revision.snapshot
-    if is_same_release(spec, target.services[spec.Name].spec):
+    is_rolling_back = revision.state is DeployState.ROLLING_BACK
+    target = baseline if is_rolling_back else revision.snapshot
+    is_target = is_same_release(spec, target.services[spec.Name].spec)
+    status = service.update_status
+    # A service that undoes a failed rotation still follows the stack's rollback.
+    if status is not None and has_rollback_status(service) and not (is_rolling_back and is_target):
+        return ServiceState.FAILED, status.Message
+    if is_target:
         return None
     if spec.Name in baseline.services and is_same_release(spec, baseline.services[spec.Name].spec):
+        # After an abort, the rest of a rotation replaces the service's status with its own.
+        rollout = view.rollouts.get(service.id)
+        is_aborted = rollout and rollout.state is RolloutState.ABORTED
+        if rollout and is_aborted and rollout.since_ns >= revision.meta.created_ns:
+            return ServiceState.FAILED, describe(rollout)
         return ServiceState.FAILED, "the service was changed back"
     return ServiceState.SUPERSEDED, "another command updated it"
 

@@ -25,7 +25,7 @@ from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
 from manager.state.objects.service import JobRun, Revision, Service
 from manager.state.objects.stack import DeployStep, SavedContent, StackRevision
-from manager.state.objects.task import Task
+from manager.state.objects.task import Task, TaskReload
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from skep.api.types.access import AccessScope, Quota
@@ -126,6 +126,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
+    TaskReload: {"working_ids": 6},
     VolumeBackup: {
         "last_full": 5,
         "trial": 5,

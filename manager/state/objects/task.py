@@ -32,6 +32,7 @@ class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     notified_ids:  the secrets and configs that the task was last notified about.
     healthy_ns:    when the managers learned that the task stayed healthy; 0 until then.
     failed_ns:     when they learned that the reload failed or the task is unhealthy; else 0.
+    working_ids:   the secrets and configs with which the task worked before; [] if unknown.
     """
 
     number: int
@@ -39,6 +40,7 @@ class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     notified_ids: list[str]
     healthy_ns: int = 0
     failed_ns: int = 0
+    working_ids: list[str] = []
 
 
 class CrashCause(StrEnum):

@@ -16,6 +16,7 @@ from skep.api.behavior_changes.specs import (
 )
 from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.data_root import DEFAULT_DATA_ROOT
+from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.diagnosis import diagnose_label, list_ineffective_keys
 from skep.api.labels.guards import list_ports
 from skep.api.labels.registry import find_label
@@ -74,6 +75,11 @@ def has_secrets_or_configs(spec: ServiceSpec) -> bool:
     """Return whether a rotation can update a service."""
     container = get_container(spec)
     return bool(container.Secrets or container.Configs)
+
+
+def reloads_files(spec: ServiceSpec) -> bool:
+    """Return whether a rotation reloads a service's tasks."""
+    return has_secrets_or_configs(spec) and is_reloadable(spec.Labels)
 
 
 def may_stop_first(spec: ServiceSpec) -> bool:

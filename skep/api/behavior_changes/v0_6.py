@@ -167,3 +167,9 @@ NOTIFIED_WAITS: Final = _gated(
     "sends one when the wait begins",
     affects=services(predicates.has_rollouts),
 )
+COMPARED_RELOADS: Final = _gated(
+    "a reload after which a task's ports answer worse than before, for 30 seconds",
+    "succeeds",
+    "fails, unless `skep.readiness` is `listen` or `off`",
+    affects=services(predicates.reloads_files),
+)

@@ -213,3 +213,51 @@ async def test_abort_keeps_the_canary_until_a_stable_task_serves(cluster):
         await asyncio.sleep(30)
 
     assert [container.variables.get("VERSION") for _, container in cluster.list_running()] == [None]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("has_canary", [False, True])
+@simulated(managers=1)
+async def test_reload_is_compared_with_the_task_before_it(cluster, has_canary):
+    web = await install(cluster, labels=GATE | {"skep.secrets.change-mode": "signal"})
+    if has_canary:
+        await start_rollout(cluster, web)
+    tasks = cluster.list_running()
+
+    state, _ = await rotate(cluster, b"wrong")
+
+    assert (state, set(list_values(cluster))) == ("rolled back", {b"first"})
+    assert (await rotate(cluster, b"second"))[0] == "done"
+    assert cluster.list_running() == tasks
+
+
+@simulated(managers=1)
+async def test_rotation_is_still_judged_after_its_rollout_has_ended(cluster):
+    web = await install(cluster, labels=GATE, replicas=1)
+    stable = cluster.list_running()
+    deploying = await start_rollout(cluster, web)
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"wrong"})
+    await asyncio.sleep(5)
+
+    async with without_outage(cluster):
+        await cluster.request("POST", "/services/site_web/rollout/abort")
+        await deploying
+        state, _ = await wait_for_rotation(cluster)
+        await asyncio.sleep(15)
+
+    assert (state, cluster.list_running()) == ("rolled back", stable)
+
+
+@pytest.mark.slow
+@simulated(managers=1)
+async def test_rollback_that_fails_keeps_a_rotation_that_has_succeeded(cluster):
+    web = await install(cluster, replicas=1)
+    needs_none = {key: value for key, value in web.items() if key != "NEEDS_SECRET"}
+    assert await deploy(cluster, **needs_none) == ""
+    assert (await rotate(cluster, b"wrong for the first release"))[0] == "done"
+    await asyncio.sleep(15)
+
+    await cluster.request("POST", "/stacks/site/rollback", {})
+    await asyncio.sleep(60)
+
+    assert b"first" not in list_values(cluster)
