@@ -18,6 +18,7 @@ from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.schedule import (
     DURATION_S,
     Schedule,
+    run_blog_episode,
     run_data_episode,
     run_forum_episode,
     run_group_episode,
@@ -46,6 +47,8 @@ async def _run_scenario(options: argparse.Namespace, world: World) -> None:
         await run_report_episode(world, options.fault)
     elif options.forum:
         await run_forum_episode(world)
+    elif options.blog:
+        await run_blog_episode(world)
     elif options.groups:
         await run_group_episode(world, options.fault)
     else:
@@ -78,6 +81,7 @@ def _parse_options() -> argparse.Namespace:
     add("--rest", type=float, default=0, help="simulated seconds between two episodes")
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
     add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
+    add("--blog", action="store_true", help="run only overlapping deploys and rotations")
     add("--data", action="store_true", help="run only backups, restores and second writers")
     add("--forum", action="store_true", help="run only a database with clients that need it")
     add("--groups", action="store_true", help="run only the planned stops of a replication group")

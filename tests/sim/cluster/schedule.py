@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from skep.process.tasks import wait_first
+from tests.sim.cluster.blog import Blog
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.disk import DiskState
@@ -73,6 +74,12 @@ async def run_forum_episode(world: World) -> None:
     await Forum(cluster, Oracle(cluster)).run_episode()
 
 
+async def run_blog_episode(world: World) -> None:
+    """Run only the episode of `blog.py`, on a smaller cluster."""
+    cluster = await Cluster(world, managers=1, workers=1).start({"Raft": _SLOW_RAFT})
+    await Blog(cluster, Oracle(cluster)).run_episode()
+
+
 class Schedule:
     """Installs the application on a new cluster, and runs episodes for at least `duration_s`.
 
@@ -111,6 +118,9 @@ class Schedule:
             await Ledger(self._cluster, self._oracle, self._faults or [*FAULTS]).run_episode()
         else:
             await self._survive_short_cut()
+        if self._cluster.world.seed % 4 == 1:
+            self._trace.add("schedule", "deploys, rotations and rollbacks that overlap")
+            await Blog(self._cluster, self._oracle).run_episode()
         if self._cluster.world.seed % 4 == 3:
             self._trace.add("schedule", "takeovers")
             await Gallery(self._cluster, self._oracle).run_episode(self._faults or [*FAULTS])
