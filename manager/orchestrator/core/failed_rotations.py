@@ -37,7 +37,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import ROLLBACK_AUTHOR, record_revision
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.secret_versions import get_original_name
+from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS
@@ -68,8 +68,8 @@ def find_working_versions(
     worked = _list_working_ids(version, tasks, max(map(_get_failure_ns, failed)), is_release_new)
     working_versions = {
         new.id: old.id
-        for new in filter(None, (_get_version(view, id_) for id_ in ids))
-        for old in filter(None, (_get_version(view, id_) for id_ in worked))
+        for new in list_stored_versions(view, ids)
+        for old in list_stored_versions(view, worked)
         if _is_rotation(old, new)
     }
     # A database may already have replaced its password. The command then undoes all services.
@@ -129,10 +129,6 @@ def _list_working_ids(
 
 def _get_failure_ns(task: Task) -> int:
     return task.ended_ns or (task.reload.failed_ns if task.reload else 0)
-
-
-def _get_version(view: View, id_: str) -> Secret | Config | None:
-    return view.secrets.get(id_) or view.configs.get(id_)
 
 
 def _is_rotation(old: Secret | Config, new: Secret | Config) -> bool:

@@ -15,8 +15,9 @@ from manager.state.queries.revisions import ABORT_AUTHOR, ROLLBACK_AUTHOR, revis
 
 def find_service_that_failed(tx: Transaction, version_id: str) -> Service | None:
     """Return a service whose last try of a version has failed, while nothing else had changed."""
-    users = [*tx.tasks.by(content=version_id), *tx.revisions.by(content=version_id)]
-    services = filter(None, map(tx.services.get, sorted({user.service_id for user in users})))
+    service_ids = {task.service_id for task in tx.tasks.by(content=version_id)}
+    service_ids |= {revision.service_id for revision in tx.revisions.by(content=version_id)}
+    services = filter(None, map(tx.services.get, sorted(service_ids)))
     return next(
         (s for s in services if _was_undone(tx, s, version_id) or _never_worked(tx, s, version_id)),
         None,

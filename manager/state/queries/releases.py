@@ -13,7 +13,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.secret_versions import get_kind_name, get_original_name
+from manager.state.queries.secret_versions import (
+    get_kind_name,
+    get_original_name,
+    list_stored_versions,
+)
 from manager.state.queries.stacks import has_stack_default, list_revisions
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
 from skep.api.labels.tasks import has_same_tasks
@@ -68,9 +72,7 @@ def _name_rotation(view: View | Transaction, service: Service, number: int) -> s
         return ""
     old_ids, new_ids = (list_secret_and_config_ids(spec.TaskTemplate) for spec in (old, new))
     changed = {was: now for was, now in zip(old_ids, new_ids, strict=False) if was != now}
-    versions = [
-        *filter(None, (view.secrets.get(i) or view.configs.get(i) for i in changed.values()))
-    ]
+    versions = list_stored_versions(view, changed.values())
     rotated = replace(old, TaskTemplate=replace_version_ids(old.TaskTemplate, changed))
     if not versions or not has_same_tasks(rotated, new):
         return ""

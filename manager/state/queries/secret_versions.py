@@ -10,7 +10,7 @@ numbered in the order of their creation.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -79,6 +79,11 @@ def find_secret(view: View | Transaction, labels: Mapping[str, str], name: str) 
         if secret is not None and not secret.is_internal:
             return secret
     return None
+
+
+def list_stored_versions(view: View | Transaction, ids: Iterable[str]) -> list[Secret | Config]:
+    """Return the secrets and configs with these ids, except removed ones."""
+    return [version for id_ in ids if (version := view.secrets.get(id_) or view.configs.get(id_))]
 
 
 def list_older_versions(rows: Rows[T], name: str) -> list[T]:
