@@ -95,6 +95,7 @@ class StackRules:
 
     # Rollbacks and history
     keeps_later_counts = _by_defaults(v0_6.KEPT_COUNTS)
+    passes_rotation_canaries = _by_defaults(v0_6.UNPAUSED_ROLLBACKS)
     keeps_force_update = _by_defaults(v0_4.KEPT_FORCE_UPDATE)
     rolls_back_further = _by_defaults(v0_4.SECOND_ROLLBACK)
     skips_equal_revisions = _by_level(v0_5.EQUAL_REVISIONS)

@@ -138,7 +138,8 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     spec = keep_equivalent_template(service.spec, spec)
     fields = _diff(tx, service.spec, spec)
     if not fields and (service.job is not None or not has_stalled(tx, service, tx.now_ns)):
-        if not _is_in_rotation_canary(tx, service):  # it may wait for a user, and no undo may
+        # Such a canary may wait for a user, and an undo must not.
+        if not (changeset.rules.passes_rotation_canaries and _is_in_rotation_canary(tx, service)):
             _watch_if_updating(changeset, service)
         return
     check_replacement(tx, service, spec)

@@ -149,6 +149,11 @@ KEPT_COUNTS: Final = _stack_default(
     "returns to the replicas from before the deploy",
     "keeps the present replicas",
 )
+UNPAUSED_ROLLBACKS: Final = _stack_default(
+    "a stack's rollback, while a service that it leaves unchanged is in the canary of a rotation",
+    "waits for that canary, and pauses with it",
+    "does not wait",
+)
 GUESSED_CREDENTIALS: Final = _stack_default(
     "a plan with a changed secret or password that no known database reads, or that declares a "
     "database whose password the running clients already have",
