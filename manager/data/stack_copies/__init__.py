@@ -6,7 +6,7 @@
     core/waits.py    decides when a copy waits, or ends its read for the source's own work
     driver.py        takes the steps
 
-A deploy plans and starts the copies (`manager/stacks/write/data_copies.py`). Their state is in claims:
+A deploy plans the copies (`manager/stacks/write/data_copies.py`). Their state is in claims:
 
                a deploy               installed                  the cleaning jobs succeed
     no claim ───────────► unfilled ──────────────► uncleaned ──────────────────────────────► ready
