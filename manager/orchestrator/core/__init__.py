@@ -7,6 +7,7 @@ A *slot* is the position of one replica, and holds its current and past tasks.
     restart.py                             replaces failed tasks
     updater.py  dirty.py  overlap.py       choose the tasks and the order for a rolling update
     update_progress.py                     measures an update, and pauses it or rolls it back
+    failures.py                            turns failed tasks into the evidence for ../../releases/
     handover.py  immediate.py              handle stop-first replacement and immediate rollbacks
     canaries.py                            creates canary tasks; replaces the updater in a rollout
     readiness.py                           compares each replacement with the tasks that it replaces
