@@ -22,7 +22,9 @@ pytest_plugins = [
 
 # Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
 pytest.register_assert_rewrite(
-    *(f"tests.{name}" for name in ("consensus", "formats", "integration", "manual", "stateful"))
+    *(f"tests.{name}" for name in ("consensus", "formats", "integration", "manual", "stateful")),
+    "tests.sim.cluster.services",
+    "tests.unit",
 )
 
 # A busy machine makes inputs late and tests slow: time is measured in bench/, not asserted here.

@@ -22,8 +22,8 @@ from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import Lan
 from tests.integration.node.dns_client import resolve_addresses
+from tests.integration.node.overlay_flows import probing
 from tests.integration.node.overlay_harness import NET, OverlayNode, in_namespace
-from tests.integration.node.test_overlay_paths import probing
 from tests.support.waiting import wait_until
 
 _LIMIT_MS = 1000.0

@@ -12,9 +12,15 @@ from typing import Any
 
 import msgspec
 
+from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
+from skep.api.errors import Conflict
 from skep.api.http.app import Api, build_default_headers
 from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
 from skep.api.http.server import ApiServer
+from skep.api.types.nodes import NodeRole
+
+SERVING = SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
+DIGEST = "sha256:" + "1" * 64
 
 
 @dataclass
@@ -102,3 +108,14 @@ def shut_write(writer: asyncio.StreamWriter) -> None:
     """Half-close the connection."""
     sock: socket.socket = writer.get_extra_info("socket")
     sock.shutdown(socket.SHUT_WR)
+
+
+async def wait_for_status() -> None:
+    """Return immediately: the node's swarm status is already known."""
+
+
+async def find_digest(image: str, auth: str) -> str:
+    """Resolve a digest as a registry that has only the image `app`."""
+    if image != "app":
+        raise Conflict("unknown image")
+    return DIGEST

@@ -37,7 +37,7 @@ from skep.api.types.providers import LoginProvider
 from skep.dashboard.core.sessions import PAD_BYTES, split_token
 from skep.dashboard.hosted.app import HostedDashboard
 from skep.dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS
-from tests.api.test_server_tls import TOKEN, Source
+from tests.api.tls_server import TOKEN, Source
 from tests.fakes.web_certificates import make_certificate
 from tests.support.authorization_plugin import run_authorization_plugin
 from tests.support.hosted_dashboard import PageClient

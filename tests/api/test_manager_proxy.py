@@ -26,11 +26,8 @@ from skep.api.http.principals import PRINCIPAL_KEY
 from skep.api.http.routing import Router
 from skep.api.types.nodes import NodeRole
 from skep.api.versions import get_api_version
-from tests.api.served import Client, serve
+from tests.api.served import DIGEST, SERVING, Client, find_digest, serve, wait_for_status
 from tests.fakes.access import user
-
-SERVING = SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
-DIGEST = "sha256:" + "1" * 64
 
 
 @dataclass
@@ -90,17 +87,6 @@ class FakeManager:
                 self.closed.set()
 
         return StreamResponse(lines(), media_type="application/x-test")
-
-
-async def wait_for_status() -> None:
-    """Return immediately: the node's swarm status is already known."""
-
-
-async def find_digest(image: str, auth: str) -> str:
-    """Resolve a digest as a registry that has only the image `app`."""
-    if image != "app":
-        raise Conflict("unknown image")
-    return DIGEST
 
 
 @pytest.fixture

@@ -12,20 +12,14 @@ from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
 from agent.routes import openapi
 from skep.api.access.control import ALLOW_ALL
-from skep.api.access.operation import Operation, Server
-from skep.api.access.table import OPERATIONS, SKEP_OPERATIONS
+from skep.api.access.operation import Operation
 from skep.api.http.app import Api
 from skep.api.http.openapi import describe
 from skep.api.http.openapi_document import build_document
 from skep.api.http.routing import Router
+from tests.api.routers import DOCUMENTED, index_operations, shape
 from tests.api.served import serve
-from tests.api.test_operations import shape
 from tests.releases.openapi import DOCUMENTED_RELEASES, list_breaks, read_document
-
-# The metrics port's /traefik is no FastAPI route. It repeats /cluster/traefik.
-DOCUMENTED = [row for row in SKEP_OPERATIONS if row.server is not Server.METRICS_PORT]
-PAGED_LISTS = {"TaskList", "NodeList", "ServiceList", "SecretList", "ConfigList", "NetworkList"}
-DOCUMENTED += [row for row in OPERATIONS if row.name in PAGED_LISTS]
 
 
 async def fetch_daemon_document(path: Path) -> Any:
@@ -41,14 +35,6 @@ async def fetch_daemon_document(path: Path) -> Any:
 @pytest.fixture(scope="module")
 def document(tmp_path_factory: pytest.TempPathFactory) -> Any:
     return asyncio.run(fetch_daemon_document(tmp_path_factory.mktemp("openapi")))
-
-
-def index_operations(document: Any) -> dict[str, Any]:
-    return {
-        shape(f"{method.upper()} {path}"): operation
-        for path, methods in document["paths"].items()
-        for method, operation in methods.items()
-    }
 
 
 def test_document_is_valid(document: Any) -> None:

@@ -5,23 +5,19 @@ from __future__ import annotations
 import itertools
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, get_args
 
 import pytest
 
-from agent import swarm_wiring
-from engine import wiring as engine_wiring
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
 from engine.builder.buildkit.server import BuildKitServer
 from manager import app as manager_app
-from manager.standalone.api import DockerApiApp
-from skep.api.access.control import ALLOW_ALL
 from skep.api.access.operation import Action, Resource, Server, Transfer
 from skep.api.access.table import OPERATIONS, find_operation
-from skep.api.http.app import Api
+from tests.api.routers import ROUTERS, shape
 from tests.fakes.builder import FakeBuilder
 
 MANAGERS = (
@@ -33,20 +29,8 @@ MANAGERS = (
 )
 
 
-def shape(path: str) -> str:
-    """Return a path with its parameters' names left out."""
-    return re.sub(r"\{[^}]*\}", "{}", path)
-
-
 def list_routes(routes: Iterable[Any]) -> list[tuple[str, str]]:
     return [(method, r.path) for r in routes for method in r.methods]
-
-
-ROUTERS: dict[str, Sequence[Any]] = {
-    "daemon": (*engine_wiring.ROUTERS, *swarm_wiring.ROUTERS),
-    "manager": manager_app.ROUTERS,
-    "standalone": [DockerApiApp(Api(ALLOW_ALL), lambda: False, ALLOW_ALL)._create_router()],
-}
 
 
 def get_routes(process: str) -> list[tuple[str, str]]:

@@ -12,7 +12,7 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, ExitStack, closing
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +20,8 @@ import pytest
 from fastapi import Request
 from structlog.testing import capture_logs
 
-from manager.access.logins.certificates import create_authority, sign_certificate
+from manager.access.logins.certificates import sign_certificate
 from skep.api.access.control import AccessControl
-from skep.api.access.credentials import compute_credential_id
 from skep.api.access.failures import BURST
 from skep.api.access.request import OwnedObject
 from skep.api.http import server_tls
@@ -35,41 +34,16 @@ from skep.api.http.principals import get_access_request, get_principal
 from skep.api.http.routing import Router
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import ServerTls, TlsFiles
-from skep.api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
+from skep.api.types.access import AccessPolicy, CredentialKind, Grant
 from skep.pki.certificates import to_der, to_pem
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
+from tests.api.tls_server import AUTHORITY, AUTHORITY_KEY, TOKEN, Source
 from tests.fakes.web_certificates import make_certificate
 from tests.support.certificates import make_certificates
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
-AUTHORITY, AUTHORITY_KEY = create_authority(int(time.time()))
 REFUSED = (ssl.SSLError, ConnectionError)
-TOKEN = "skep_" + "1" * 64
-
-
-@dataclass
-class Source:
-    """An `AccessSource` in which all credentials belong to alice."""
-
-    policy: AccessPolicy | None = field(default_factory=AccessPolicy)
-    credentials: dict[str, Credential] = field(default_factory=dict)
-
-    def get_policy(self) -> AccessPolicy | None:
-        return self.policy
-
-    def get_authority(self) -> str | None:
-        return None if self.policy is None else AUTHORITY
-
-    def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
-        credential = self.credentials.get(credential_id)
-        return None if credential is None else (credential, User(ID="u1", Name="alice"))
-
-    def add(self, content: bytes, kind: CredentialKind) -> None:
-        digest = compute_credential_id(content)
-        self.credentials[digest] = Credential(
-            ID=digest, Kind=kind, UserID="u1", Created=0, Expires=2**40
-        )
 
 
 @dataclass

@@ -22,7 +22,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.consensus.cluster import ProcessCluster, RequestFailed, running_cluster
-from tests.consensus.test_faults import kill_all_members, transfer_leadership, under_load
+from tests.consensus.faults import kill_all_members, transfer_leadership, under_load
 from tests.consensus.workload import Workload
 from tests.integration.cluster.lan import Lan
 

@@ -23,7 +23,7 @@ from tests.consensus.cluster import (
     running_cluster,
     write,
 )
-from tests.consensus.test_faults import under_load
+from tests.consensus.faults import under_load
 from tests.support.waiting import until
 
 CONSTANT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 8, "trailing_entries": 3}

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -19,33 +17,13 @@ from tests.consensus.cluster import (
     running_cluster,
     write,
 )
+from tests.consensus.faults import kill_all_members, transfer_leadership, under_load
 from tests.consensus.workload import Workload
 from tests.integration.cluster.lan import Lan
-from tests.sim.linearizability import check
 from tests.support.waiting import until
 
 # Small, so that snapshots and compaction happen all the time.
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 300, "trailing_entries": 50}
-
-
-@asynccontextmanager
-async def under_load(
-    cluster: ProcessCluster, seed: int, clients: int = 6
-) -> AsyncIterator[Workload]:
-    """Run clients during the block; then check linearizability and that all members agree."""
-    workload = Workload(cluster.nodes, clients=clients, registers=4, seed=seed)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(workload.run())
-        try:
-            await workload.wait_for_operations(50)
-            yield workload
-            await workload.wait_for_operations(50)
-        finally:
-            workload.stop()
-    assert check(workload.history) is None, workload.outcomes
-    for key in ("r0", "r1", "r2", "r3"):
-        values = [(await node.request("read", key=key))["value"] for node in cluster.nodes]
-        assert len(set(values)) == 1, values
 
 
 async def kill_leader(cluster: ProcessCluster, workload: Workload) -> None:
@@ -53,14 +31,6 @@ async def kill_leader(cluster: ProcessCluster, workload: Workload) -> None:
     leader.kill()
     await workload.wait_for_operations(100)
     leader.start()
-    await cluster.wait_until_formed()
-
-
-async def kill_all_members(cluster: ProcessCluster, workload: Workload) -> None:
-    for node in cluster.nodes:
-        node.kill()
-    for node in cluster.nodes:
-        node.start()
     await cluster.wait_until_formed()
 
 
@@ -86,14 +56,6 @@ async def freeze_follower(cluster: ProcessCluster, workload: Workload) -> None:
     finally:
         follower.signal(signal.SIGCONT)
     await cluster.wait_until_formed()
-
-
-async def transfer_leadership(cluster: ProcessCluster, workload: Workload) -> None:
-    for _ in range(3):
-        leader = await cluster.leader()
-        with suppress(RequestFailed):  # no follower was sufficiently up to date
-            await leader.request("transfer")
-        await workload.wait_for_operations(20)
 
 
 FAULTS = [kill_leader, kill_all_members, freeze_leader, freeze_follower, transfer_leadership]

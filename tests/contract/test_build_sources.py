@@ -30,7 +30,7 @@ from tests.integration.node.builder.servers import (
     serve_file,
     serve_git_http,
 )
-from tests.integration.node.test_images_unpack import entry, make_tar
+from tests.integration.node.layers import entry, make_tar
 from tests.support.waiting import wait_until
 
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"

@@ -13,7 +13,7 @@ from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount,
 from tests.fakes.node import Machine
 from tests.sim.cluster.disk import Disk
 from tests.sim.cluster.engine import SimulatedEngine
-from tests.unit.engine.containers.test_restore import boot_daemon
+from tests.unit.engine.containers.lifecycle import boot_daemon
 
 MOUNT = Mount(
     Type="volume", Source="data", Target="/data", VolumeOptions=VolumeOptions(NoCopy=True)

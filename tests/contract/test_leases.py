@@ -28,8 +28,8 @@ from skep.vault.core.settings import VaultSettings
 from tests.support.postgres_server import PostgresServer, run_postgres
 from tests.support.vault_server import VaultServer, run_vault
 from tests.support.vault_setup import trust_cluster
-from tests.unit.agent.secrets.test_reloader import restart_daemon
-from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
+from tests.unit.agent.secrets.harness import restart_daemon
+from tests.unit.agent.tasks.harness import TASK, WorkerHarness
 
 PATH = "database/creds/shop"
 OTHER_PATH = "database/creds/mail"

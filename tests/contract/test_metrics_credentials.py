@@ -14,7 +14,7 @@ from aiohttp import web
 from manager.outbound.credentials import NO_CREDENTIALS, parse_credentials
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
-from tests.contract.test_metrics_provider import server, vector
+from tests.contract.prometheus_api import server, vector
 from tests.integration.cluster.webhook_receiver import server_context, write_certificate
 
 TOKEN = parse_credentials(b"s3cret\nX-Scope-OrgID: shop\n")

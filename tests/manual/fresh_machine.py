@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
+
+from tests.manual.pages import ROOT
 
 _SET_UP = "mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; ip link set lo up\n"
 
@@ -30,3 +33,20 @@ def environment(home: Path) -> dict[str, str]:
         "SKEP_STATE": str(home),
         "DOCKER_CONFIG": str(home / "cli"),
     }
+
+
+def run_on_fresh_machine(script: str, home: Path) -> str:
+    # The nodes' logs end with the machine, so a script that fails prints them.
+    script = f"trap '[ $? = 0 ] || tail -n 40 /var/lib/skep-cluster/*.log' EXIT\n{script}"
+    transcript = home / "transcript.log"
+    try:
+        with transcript.open("w") as output:
+            result = subprocess.run(
+                command(script), cwd=ROOT, env=environment(home),
+                stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, check=False,
+            )  # fmt: skip
+    except BaseException:  # the test's time-out
+        print(transcript.read_text())  # noqa: T201 - shows the command that hung
+        raise
+    assert result.returncode == 0, transcript.read_text()
+    return transcript.read_text()

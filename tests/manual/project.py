@@ -10,6 +10,14 @@ import yaml
 
 from tests.integration.cluster.host import Host
 from tests.manual import shell
+from tests.manual.pages import example
+
+OVERLAYS = {
+    "production.yaml": example("staging.md", "production.yaml"),
+    "staging.yaml": example("staging.md", "staging.yaml"),
+    "clean.yaml": example("staging.md", "clean.yaml"),
+    "preview.yaml": example("preview-a-branch.md", "preview.yaml"),
+}
 
 
 class Project:

@@ -6,7 +6,7 @@ import json
 
 from openapi_spec_validator import validate
 
-from tests.api.test_openapi import DOCUMENTED, index_operations
+from tests.api.routers import DOCUMENTED, index_operations
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import remove_services
 from tests.manual import shell

@@ -21,18 +21,13 @@ from tests.manual.ci_runner import CiRunner
 from tests.manual.comment_api import serve_comments
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
+from tests.manual.project import OVERLAYS
 from tests.manual.shown_output import list_differences
 from tests.manual.workflows import EXAMPLES, PROJECT_ID, Event
 from tests.oidc.servers import JobIssuer, run_issuer
 
 pytestmark = [needs_hosts, needs_haproxy, pytest.mark.timeout(900)]
 
-OVERLAYS = {
-    "production.yaml": example("staging.md", "production.yaml"),
-    "staging.yaml": example("staging.md", "staging.yaml"),
-    "clean.yaml": example("staging.md", "clean.yaml"),
-    "preview.yaml": example("preview-a-branch.md", "preview.yaml"),
-}
 PRODUCTION, STAGING, PREVIEW = ":8080", "staging.example.com", "pr-12.preview.example.com"
 OPENED, PUSHED, CLOSED = (
     Event(kind, "release-2", 12) for kind in ("opened", "synchronize", "closed")

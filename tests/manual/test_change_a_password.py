@@ -8,6 +8,7 @@ import yaml
 from tests.integration.application.images import save_database
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
+from tests.manual.database_logins import accepts, find_container
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
@@ -15,23 +16,6 @@ pytestmark = [needs_hosts, pytest.mark.slow, pytest.mark.timeout(900)]
 
 HOSTS = 1
 AWKWARD = ' it\'s \\ "$(id)" `id` :a %s ä;\n-- Marker7\\'
-LOGINS = {
-    "postgres": 'PGPASSWORD=$1 psql -h "$(hostname)" -U postgres -c "$2"',
-    **{
-        client: f'for u in root shop; do MYSQL_PWD=$1 {client} -h "$(hostname)" -u $u -e "$2"; done'
-        for client in ("mysql", "mariadb")
-    },
-}
-
-
-def find_container(host, service):
-    return host.docker("ps", "-q", f"--filter=name={service}.1.").stdout.strip()
-
-
-def accepts(host, stack, password):
-    login = ("sh", "-ec", LOGINS[stack.partition("-")[0]], "sh", password, "SELECT 1")
-    container = find_container(host, f"{stack}_db")
-    return host.docker("exec", container, *login, check=False).returncode == 0
 
 
 def deploy(host, stack, **fields):

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from tests.integration.application.images import save_hub_images
-from tests.manual import fresh_machine
 from tests.manual.conftest import needs_hosts
-from tests.manual.pages import ROOT, example
+from tests.manual.fresh_machine import run_on_fresh_machine
+from tests.manual.pages import example
 
 pytestmark = needs_hosts
 
@@ -75,23 +74,6 @@ echo "left: $(
     nft list tables
 )."
 """
-
-
-def run_on_fresh_machine(script: str, home: Path) -> str:
-    # The nodes' logs end with the machine, so a script that fails prints them.
-    script = f"trap '[ $? = 0 ] || tail -n 40 /var/lib/skep-cluster/*.log' EXIT\n{script}"
-    transcript = home / "transcript.log"
-    try:
-        with transcript.open("w") as output:
-            result = subprocess.run(
-                fresh_machine.command(script), cwd=ROOT, env=fresh_machine.environment(home),
-                stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, check=False,
-            )  # fmt: skip
-    except BaseException:  # the test's time-out
-        print(transcript.read_text())  # noqa: T201 - shows the command that hung
-        raise
-    assert result.returncode == 0, transcript.read_text()
-    return transcript.read_text()
 
 
 @pytest.mark.timeout(400)

@@ -14,11 +14,11 @@ from manager.state.core.query import View
 from manager.state.core.snapshot import decode_snapshot
 from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.integration.application.images import save_database
-from tests.integration.cluster.test_secret_leaks import PLANTED, Investigation
+from tests.integration.cluster.secret_leaks import PLANTED, Investigation
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
+from tests.manual.database_logins import accepts
 from tests.manual.pages import example
-from tests.manual.test_change_a_password import accepts
 
 HOSTS = 2
 NEEDS_NEW_SWARM = True  # the last test replaces the cluster

@@ -13,10 +13,10 @@ from tests.integration.application.images import make_hub_images
 from tests.integration.failover.images import make_member_bases
 from tests.integration.node.images import docker_archive
 from tests.manual.conftest import needs_hosts
+from tests.manual.fresh_machine import run_on_fresh_machine
 from tests.manual.pages import ROOT, example
+from tests.manual.project import OVERLAYS
 from tests.manual.shown_output import list_differences
-from tests.manual.test_branch_to_production import OVERLAYS
-from tests.manual.test_cluster_setup import run_on_fresh_machine
 
 pytestmark = [needs_hosts, pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")]
 

@@ -10,9 +10,13 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.releases import RELEASES, UpgradableHost, cache_release
-from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.services import (
+    create_service,
+    load_busybox,
+    read_in_task,
+    wait_for_tasks,
+)
 from tests.integration.cluster.swarm import init_swarm, wait_until_settled
-from tests.integration.cluster.test_earlier_releases import read_in_task
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.releases.record import write_command

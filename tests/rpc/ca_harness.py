@@ -9,9 +9,12 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from datetime import UTC, datetime
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
 from msgspec.structs import replace
 
 from agent.swarm.adapters.ca_client import GrpcCaClient
@@ -19,7 +22,9 @@ from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from manager.ca.core.signer import trusted_roots
 from manager.ca.issue import sign
+from manager.ca.issuer import RootKeyPair
 from manager.ca.leader_client import GrpcLeaderCA
+from manager.ca.local_issuer import LocalIssuer
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.ca.rpc import CAService
 from manager.server.rpc_auth import AuthInterceptor
@@ -31,7 +36,14 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node
 from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.types.swarm import CAConfig
-from skep.pki.certificates import CertificateRole, Identity, load_certificate, new_csr
+from skep.pki.certificates import (
+    CertificateRole,
+    Identity,
+    create_builder,
+    load_certificate,
+    new_csr,
+    to_pem,
+)
 from skep.pki.channels import Credentials
 from skep.pki.join import derive_join_ca
 from skep.pki.keys import key_to_pem, new_key
@@ -43,6 +55,9 @@ from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.rpc.servers import (
     serve_on_loopback,
 )
+from tests.support.authority import DAY, name
+
+ISSUER = LocalIssuer()
 
 
 class CaCluster:
@@ -276,3 +291,18 @@ class _RealClock:
     async def sleep(self, seconds: float) -> None:
         """Sleep for `seconds`."""
         await asyncio.sleep(seconds)
+
+
+def new_short_rsa_root() -> RootKeyPair:
+    key = rsa.generate_private_key(65_537, 1024)  # `swarm ca --rotate` accepts it
+    now = datetime.now(UTC)
+    certificate = (
+        create_builder(name(CN="own"), key.public_key(), now - DAY, now + 400 * DAY)
+        .issuer_name(name(CN="own"))
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    pem = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return ISSUER.validate_root(to_pem(certificate).decode(), pem.decode())

@@ -2,40 +2,17 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import rsa
 
 from manager.ca.core.signer import SigningCa
 from manager.ca.issuer import RootKeyPair
-from manager.ca.local_issuer import LocalIssuer
-from skep.pki.certificates import create_builder, new_csr, to_pem
+from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
 from tests.rpc.auth_server import MANAGER
+from tests.rpc.ca_harness import ISSUER, new_short_rsa_root
 from tests.rpc.servers import build_open_server, serve_on_loopback
-from tests.support.authority import DAY, name
-
-ISSUER = LocalIssuer()
-
-
-def new_short_rsa_root() -> RootKeyPair:
-    key = rsa.generate_private_key(65_537, 1024)  # `swarm ca --rotate` accepts it
-    now = datetime.now(UTC)
-    certificate = (
-        create_builder(name(CN="own"), key.public_key(), now - DAY, now + 400 * DAY)
-        .issuer_name(name(CN="own"))
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, hashes.SHA256())
-    )
-    pem = key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
-    return ISSUER.validate_root(to_pem(certificate).decode(), pem.decode())
 
 
 def issue(signer: SigningCa, *roots: RootKeyPair) -> Credentials:

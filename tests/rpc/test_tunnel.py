@@ -53,7 +53,7 @@ from tests.rpc.servers import (
 )
 from tests.support.authority import Authority
 from tests.support.waiting import until
-from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
+from tests.unit.manager.dispatcher.harness import ARRIVAL
 
 CLUSTER = "cluster1"
 CONTAINER = "c0" * 32

@@ -28,7 +28,7 @@ from skep.process.tasks import wait_first
 from tests.stateful.disk import Disk
 from tests.stateful.leader import Leader
 from tests.stateful.specs import CHANGE_MODE
-from tests.unit.manager.dispatcher.test_overlays import NodeView
+from tests.unit.manager.dispatcher.overlay_harness import NodeView
 
 S = TaskState
 _START_S = 0.4

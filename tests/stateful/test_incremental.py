@@ -44,8 +44,8 @@ from skep.api.types.stacks import ServiceState
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES
+from tests.stateful.drains import PORT, Operator
 from tests.stateful.specs import KINDS, with_container
-from tests.stateful.test_drains import PORT, Operator
 from tests.support.examples import scaled
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas, spec
 

@@ -30,7 +30,7 @@ from tests.stateful.invariants import image_of
 from tests.stateful.specs import with_container
 from tests.support.examples import scaled
 from tests.unit.manager.stacks.harness import Shop
-from tests.unit.manager.stacks.test_phases import app
+from tests.unit.manager.stacks.releases import app
 
 pauses = st.sampled_from([0, 0.3, 2, 8, 40])
 is_idle = precondition(lambda self: self.shop.revision.State.is_final)

@@ -22,8 +22,8 @@ from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
+from tests.stateful.drains import HOST_PORT, VOLUME, Operator
 from tests.stateful.specs import with_container
-from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 S = TaskState

@@ -20,8 +20,8 @@ from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from tests.stateful.disk import IMAGE_WITH_VOLUME
+from tests.stateful.drains import HOST_PORT, PORT, VOLUME, Operator
 from tests.stateful.specs import with_container
-from tests.stateful.test_drains import HOST_PORT, PORT, VOLUME, Operator
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 S = TaskState

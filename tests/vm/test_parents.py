@@ -8,8 +8,8 @@ from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from skep.api.types.networks import NetworkCreateRequest
 from tests.integration.node.network_harness import request
+from tests.integration.node.overlay_encryption import run_keeper
 from tests.integration.node.overlay_harness import fetch_name, overlay_nodes, serve_name
-from tests.integration.node.test_encryption_fails_closed import run_keeper
 from tests.support.waiting import wait_until
 
 

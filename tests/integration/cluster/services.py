@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from urllib.parse import quote
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.releases import UpgradableHost
 from tests.integration.cluster.swarm import wait_for_node_state
 from tests.integration.node.images import busybox_archive
 from tests.support.waiting import wait_until
+
+HEALTH_CHECK = (
+    "--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "5m",
+    "--health-start-interval", "100ms", "--health-start-period", "30s",
+)  # fmt: skip
 
 
 def load_busybox(hosts: Cluster) -> None:
@@ -91,3 +98,36 @@ def wait_until_converged(manager: Host, name: str, timeout_s: float = 60) -> Non
         )
 
     wait_until(has_converged, f"the tasks of {name} to reach their desired states", timeout_s)
+
+
+def read_in_task(host: UpgradableHost, service: str, *paths: str) -> str:
+    """Wait until a task runs on the host; return the contents of files in it.
+
+    This queries the engine: managers list the tasks from before the power cut as running until
+    the agents report.
+    """
+    listing = ("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}")
+    wait_until(lambda: bool(host.docker(*listing).stdout), f"a task of {service}", 60)
+    return host.docker("exec", host.docker(*listing).stdout.split()[0], "cat", *paths).stdout
+
+
+def rollout_state(manager: Host) -> str:
+    return manager.skep("rollout", "status", "web").partition(";")[0]
+
+
+def update(manager: Host, word: str) -> None:
+    manager.docker("service", "update", "-d", "--env-add", f"WORD={word}", "web")
+
+
+def host_of(swarm: Cluster, task: dict[str, Any]) -> Host:
+    """Return the host that a task runs on."""
+    return next(host for host in swarm if host.info()["NodeID"] == task["NodeID"])
+
+
+def container_of(swarm: Cluster, task: dict[str, Any]) -> dict[str, Any]:
+    """Return `docker inspect` of a task's container, from the host that runs it."""
+    return host_of(swarm, task).inspect(task["Status"]["ContainerStatus"]["ContainerID"])
+
+
+def container_ids(hosts: Sequence[Host]) -> list[str]:
+    return [host.docker("ps", "-q", "--no-trunc").stdout for host in hosts]

@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from tests.integration.cluster.cpu_priority import prioritize_containers
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import (
@@ -24,12 +25,7 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     wait_for_node_state,
 )
-from tests.integration.cluster.test_overlay import (
-    HOSTNAME_SERVER,
-    create_network,
-    host_netns,
-    try_http_get,
-)
+from tests.integration.cluster.task_networks import HOSTNAME_SERVER, create_network, try_http_get
 from tests.support.waiting import wait_until
 
 HOSTS = 3

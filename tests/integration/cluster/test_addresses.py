@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import init_swarm, join, join_token, wait_for_managers
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     SLEEP,
     create_network,
-    host_netns,
     run_container,
     try_http_get,
 )

@@ -18,7 +18,7 @@ from tests.integration.cluster.access import UserClient, apply_policy, log_in, r
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import wait_for_tasks
-from tests.integration.node.test_log_delivery import SyslogServer
+from tests.integration.node.syslog_server import SyslogServer
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.authorization_plugin import run_authorization_plugin

@@ -11,10 +11,10 @@ from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.cluster_backups import RepositoryRestoreRequest, RestoreEvent
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
+from tests.integration.cluster.images import SLEEP, get_image, list_layers, load
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.cluster.test_cluster_images import SLEEP, get_image, list_layers, load
 from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.support.s3_server import run_s3

@@ -1,26 +1,31 @@
 """Images that reach the nodes from other nodes, with the unmodified docker command."""
 
 import json
-import random
 import re
 from contextlib import contextmanager
 
 import pytest
 
 from tests.integration.cluster.access import call_as_root
+from tests.integration.cluster.images import (
+    SLEEP,
+    get_image,
+    inspect_image,
+    list_layers,
+    load,
+    on_node,
+    wait_for_rejection,
+    wait_for_version,
+)
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import (
     create_service,
     remove_services,
-    running_tasks,
     tasks,
     wait_for_tasks,
 )
 from tests.integration.node.images import (
     ImageFile,
-    ImageSpec,
-    busybox_layer,
-    docker_archive,
     make_layer,
 )
 from tests.integration.node.registry import BINARY
@@ -31,7 +36,6 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
 NEEDS_NEW_SWARM = True
-SLEEP = ("sleep", "3600")
 
 
 @pytest.fixture(autouse=True)
@@ -46,60 +50,11 @@ def registry(swarm):
         yield server
 
 
-def list_layers(version, size_bytes=1 << 20):
-    data = random.Random(version).randbytes(size_bytes)
-    files = [ImageFile("version", version.encode()), ImageFile("data", data)]
-    return [busybox_layer(), make_layer(files)]
-
-
-def inspect_image(host, name):
-    return host.get(f"/images/{name}/json")
-
-
-def load(host, name, version, **options):
-    archive = docker_archive([ImageSpec([name], list_layers(version, **options))])
-    host.docker("load", stdin=archive)
-    return inspect_image(host, name)["Id"]
-
-
 def build(host, name, dockerfile):
     host.docker(
         "build", "-t", name, "-", stdin=dockerfile.encode(), environment={"DOCKER_BUILDKIT": "0"}
     )
     return inspect_image(host, name)["Id"]
-
-
-def get_image(manager, service):
-    return manager.get(f"/services/{service}")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
-
-
-def read_versions(swarm, service):
-    manager = swarm[0]
-    containers = [
-        t["Status"]["ContainerStatus"]["ContainerID"] for t in running_tasks(manager, service)
-    ]
-    reads = (manager.docker("exec", id_, "cat", "/version", check=False) for id_ in containers)
-    return [read.stdout.strip() for read in reads]
-
-
-def wait_for_version(swarm, service, version, count=3):
-    wait_until(lambda: read_versions(swarm, service) == [version] * count, f"version {version}", 60)
-
-
-def wait_for_rejection(manager, service):
-    def list_errors():
-        return [
-            t["Status"]["Err"]
-            for t in tasks(manager, service)
-            if t["Status"]["State"] == "rejected"
-        ]
-
-    wait_until(lambda: bool(list_errors()), "a rejected task", 60)
-    return list_errors()[0]
-
-
-def on_node(host):
-    return "--constraint", f"node.hostname=={host.hostname}"
 
 
 def find_blob(host, digest):

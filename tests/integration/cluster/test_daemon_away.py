@@ -9,10 +9,8 @@ import os
 import re
 import signal
 import socket
-import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, nullcontext
 from pathlib import Path
 
 import pytest
@@ -20,7 +18,6 @@ import pytest
 from engine.networks.adapters.netns import enter_network
 from tests.integration.cluster.gateway import (
     Connection,
-    ResponseCounts,
     container_netns,
     host_netns,
     load_web,
@@ -33,7 +30,14 @@ from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.leftovers import find_swarm_leftovers
 from tests.integration.cluster.services import wait_for_tasks
-from tests.integration.cluster.test_overlay import get_health, resolve
+from tests.integration.cluster.task_networks import (
+    between_lookups,
+    get_health,
+    resolve,
+    steady_lookups,
+    wait_for_more,
+    wait_for_more_responses,
+)
 from tests.integration.node.dns_client import RESOLVER, build_query
 from tests.integration.node.standby import find_standby
 from tests.support.waiting import read_process_state, wait_until
@@ -41,10 +45,6 @@ from tests.support.waiting import read_process_state, wait_until
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 
 HEARTBEAT = "60s"  # no task is replaced
-
-# A daemon that dies between reading a query and answering it loses that query. Real resolvers ask
-# again, but these tests must notice any other loss. So they kill and freeze it between lookups.
-between_lookups = threading.Lock()
 
 
 @pytest.fixture(scope="module")
@@ -64,38 +64,6 @@ def client(swarm: Cluster) -> Path:
     wait_until(lambda: len(resolve(namespace, "tasks.web")) == 2, "both tasks to be known")
     wait_until_routed(namespace, resolve(namespace, "web")[0], 80, "1")
     return namespace
-
-
-@contextmanager
-def steady_lookups(namespace: Path) -> Iterator[list[tuple[int, int]]]:
-    """Collect the numbers of addresses of `web` and `tasks.web`; a time-out raises."""
-    results: list[tuple[int, int]] = []
-    stop = threading.Event()
-
-    def look_up() -> None:
-        while not stop.wait(0.02):
-            with between_lookups:
-                service, tasks = resolve(namespace, "web"), resolve(namespace, "tasks.web")
-            results.append((len(service), len(tasks)))
-
-    with ThreadPoolExecutor(1) as pool:
-        lookups = pool.submit(look_up)
-        try:
-            yield results
-        finally:
-            stop.set()
-            lookups.result()
-
-
-def wait_for_more(results: list[tuple[int, int]]) -> None:
-    count = len(results) + 5
-    wait_until(lambda: len(results) >= count, "more lookups", 30)
-
-
-def wait_for_more_responses(tallies: list[ResponseCounts]) -> None:
-    for tally in tallies:
-        count = tally.versions.total() + 10
-        wait_until(lambda t=tally, count=count: t.versions.total() >= count, "more responses", 30)
 
 
 def wait_until_daemon_answers_names(host: Host) -> None:

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.services import create_service, running_tasks, wait_for_tasks
-from tests.integration.cluster.test_overlay import HOSTNAME_SERVER, host_netns, try_http_get
+from tests.integration.cluster.task_networks import HOSTNAME_SERVER, try_http_get
 from tests.support.waiting import wait_until
 
 NEEDS_NEW_SWARM = True

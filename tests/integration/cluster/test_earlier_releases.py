@@ -14,7 +14,7 @@ from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, i
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.releases import UpgradableHost, cache_release
-from tests.integration.cluster.services import wait_for_tasks
+from tests.integration.cluster.services import read_in_task, wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.manual import shell
 from tests.support.docker_plugins import needs_plugins
@@ -43,17 +43,6 @@ def open_archive(hosts: Cluster, archive: Path) -> None:
     wait_for_managers(first, 3)
     for host in hosts:
         wait_for_node_state(first, host, "Ready")
-
-
-def read_in_task(host: UpgradableHost, service: str, *paths: str) -> str:
-    """Wait until a task runs on the host; return the contents of files in it.
-
-    This queries the engine: managers list the tasks from before the power cut as running until
-    the agents report.
-    """
-    listing = ("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}")
-    wait_until(lambda: bool(host.docker(*listing).stdout), f"a task of {service}", 60)
-    return host.docker("exec", host.docker(*listing).stdout.split()[0], "cat", *paths).stdout
 
 
 def check_objects(first: UpgradableHost, except_service: str = "") -> None:

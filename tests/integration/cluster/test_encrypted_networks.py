@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import create_service, wait_for_tasks, wait_until_empty
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     create_network,
-    host_netns,
     resolve,
     short_ids,
     task_netns,

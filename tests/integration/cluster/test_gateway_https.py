@@ -5,11 +5,16 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from tests.fakes.web_certificates import make_certificate
+from tests.integration.cluster.acme_services import (
+    create_acme_service,
+    fetch,
+    wait_for_https,
+    wait_for_problems,
+)
 from tests.integration.cluster.gateway import (
     Connection,
     ResponseCounts,
@@ -34,7 +39,6 @@ MANAGERS = 3
 pytestmark = [needs_haproxy, needs_pebble, pytest.mark.timeout(300)]
 
 HOST = "shop.example.com"
-TIMEOUT_S = 90
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -52,42 +56,6 @@ def manager(swarm: Cluster) -> Iterator[Host]:
         host.revive()
     wait_for_managers(swarm[0], MANAGERS)
     remove_services(swarm)
-
-
-def create_acme_service(manager: Host, names: list[str]) -> None:
-    manager.docker(
-        *("service", "create", "-d", "--name", "web", "--label", "skep.http.port=80"),
-        *("--label", f"skep.http.host={','.join(names)}"),
-        *("--label", "skep.http.certificate=acme", "web:1"),
-    )
-
-
-def fetch(client: Host, node: Host, name: str, root: Path) -> dict | None:
-    """Return the request as the task saw it; None unless curl verifies the node's certificate."""
-    body = client.run(
-        *("curl", "-fs", "--noproxy", "*", "--max-time", "10", "--cacert", str(root)),
-        *("--resolve", f"{name}:443:{node.address}", f"https://{name}/"),
-        check=False,
-    )
-    return json.loads(body) if body else None
-
-
-def wait_for_https(nodes: Cluster, name: str, root: Path) -> None:
-    for node in nodes:
-        wait_until(
-            lambda node=node: fetch(nodes[0], node, name, root),
-            f"HTTPS for {name} on {node.hostname}",
-            TIMEOUT_S,
-        )
-
-
-def wait_for_problems(hosts: Cluster, count: int) -> None:
-    for host in hosts:
-        wait_until(
-            lambda host=host: len(host.get("/cluster/gateway")["Problems"]) == count,
-            f"{count} problems at {host.hostname}",
-            TIMEOUT_S,
-        )
 
 
 def test_analysis_aborts_a_bad_canary_and_a_follower_reports_its_metrics(swarm, manager):

@@ -27,15 +27,14 @@ from tests.integration.cluster.gateway import (
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import UpgradableHost, cache_release
-from tests.integration.cluster.services import load_busybox, wait_for_tasks
+from tests.integration.cluster.services import container_ids, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_node_state, wait_until_settled
-from tests.integration.cluster.test_daemon_away import (
+from tests.integration.cluster.task_networks import (
+    resolve,
     steady_lookups,
     wait_for_more,
     wait_for_more_responses,
 )
-from tests.integration.cluster.test_overlay import resolve
-from tests.integration.cluster.test_upgrade import container_ids
 from tests.manual import shell
 from tests.support.waiting import wait_until
 

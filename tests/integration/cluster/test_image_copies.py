@@ -3,10 +3,7 @@
 import pytest
 
 from skep.api.types.cluster_images import get_retention_tag
-from tests.integration.cluster.lan_registry import run_lan_registry
-from tests.integration.cluster.services import create_service, remove_services
-from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
-from tests.integration.cluster.test_cluster_images import (
+from tests.integration.cluster.images import (
     SLEEP,
     get_image,
     list_layers,
@@ -15,6 +12,9 @@ from tests.integration.cluster.test_cluster_images import (
     wait_for_rejection,
     wait_for_version,
 )
+from tests.integration.cluster.lan_registry import run_lan_registry
+from tests.integration.cluster.services import create_service, remove_services
+from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.integration.node.registry import BINARY
 from tests.support.waiting import wait_until
 

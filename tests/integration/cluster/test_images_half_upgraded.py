@@ -9,10 +9,10 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import run_lan_registry
+from tests.integration.cluster.projects import QUICK, write
 from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import load_busybox, running_tasks, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_until_settled
-from tests.integration.cluster.test_stack_builds import QUICK, write
 from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.support.waiting import wait_until

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import init_swarm, join
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     create_network,
-    host_netns,
     short_ids,
     try_http_get,
 )

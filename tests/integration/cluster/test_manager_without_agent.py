@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.manager_on_host import ManagerOnHost
 from tests.integration.cluster.services import load_busybox
 from tests.integration.managers.process import ManagerProcess, ManagerResponse
 from tests.manual import shell
@@ -18,21 +19,6 @@ from tests.support.waiting import wait_until
 
 _SCRIPT = Path(__file__).parents[3] / "helm" / "skep" / "files" / "join_swarm.py"
 _API = "tcp://127.0.0.1:2375"  # in the network namespace of the manager's host
-
-
-class ManagerOnHost(ManagerProcess):
-    """A manager in the network of a host that has no daemon."""
-
-    host: Host
-
-    @property
-    def address(self) -> str:
-        """The address that agents connect to."""
-        return f"{self.host.address}:2377"
-
-    def _command(self, flags: Sequence[str]) -> list[str]:
-        netns = f"/run/netns/{self.host.network.namespace(self.host.number)}"
-        return ["nsenter", f"--net={netns}", *super()._command(flags)]
 
 
 @pytest.fixture

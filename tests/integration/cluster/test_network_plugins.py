@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
+from tests.integration.cluster.task_networks import run_managed_driver
 from tests.integration.node.images import BUSYBOX
 from tests.manual import shell
 from tests.manual.pages import example
@@ -40,16 +41,6 @@ def host(shared_host):
     host.docker("network", "prune", "-f")
     wait_until(lambda: not list_leases(host) and ": tp" not in host.run("ip", "link"), "clean-up")
     assert "network.plugin_call_failed" not in host.log.read_text()
-
-
-def run_managed_driver(host, name):
-    busybox = {"source": str(BUSYBOX), "destination": "/bin/busybox", "type": "bind"}
-    config = {
-        "network": {"type": "host"},
-        "linux": {"capabilities": ["CAP_NET_ADMIN"]},
-        "mounts": [busybox | {"options": ["bind", "ro"]}],
-    }
-    return run_managed_plugin(host, name, "network", "networkdriver", **config)
 
 
 def list_leases(host):

@@ -15,11 +15,12 @@ from tests.integration.cluster.cpu_priority import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.gateway import host_netns
-from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.services import (
+    container_of,
     create_service,
+    host_of,
     load_busybox,
     tasks,
     wait_for_tasks,
@@ -27,18 +28,22 @@ from tests.integration.cluster.services import (
 )
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import join_token
-from tests.integration.cluster.test_tasks import container_of, host_of
-from tests.integration.node.dns_client import resolve_addresses
+from tests.integration.cluster.task_networks import (
+    HOSTNAME_SERVER,
+    SLEEP,
+    create_network,
+    get_health,
+    http_get,
+    inspect_container,
+    resolve,
+    run_container,
+    short_ids,
+    task_netns,
+    try_http_get,
+)
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import needs_no_esp
 from tests.support.waiting import wait_until
-
-# Responds on port 80 with its hostname, which is the container's short ID.
-HOSTNAME_SERVER = (
-    "busybox", "sh", "-c",
-    "mkdir -p /www && hostname > /www/index.html && exec httpd -f -p 80 -h /www",
-)  # fmt: skip
-SLEEP = ("busybox", "sleep", "1000")
 
 
 @pytest.fixture(autouse=True)
@@ -56,60 +61,9 @@ def _clean_up(swarm: Cluster) -> Iterator[None]:
         manager.docker("network", "rm", *network_ids.split())
 
 
-def create_network(manager: Host, name: str, *args: str) -> dict[str, Any]:
-    """Create an overlay network; return its `docker network inspect`."""
-    manager.docker("network", "create", "-d", "overlay", *args, name)
-    networks: list[dict[str, Any]] = json.loads(manager.docker("network", "inspect", name).stdout)
-    return networks[0]
-
-
-def task_netns(swarm: Cluster, task: dict[str, Any]) -> Path:
-    """Return the path of a task's network namespace."""
-    return Path(container_of(swarm, task)["NetworkSettings"]["SandboxKey"])
-
-
-def resolve(netns: Path, name: str) -> list[str]:
-    """Return the addresses that a name resolves to inside a network namespace."""
-    return resolve_addresses(str(netns), name)
-
-
-def http_get(netns: Path, address: str, port: int = 80, path: str = "/") -> str:
-    """Send a GET from a network namespace; return the last line of the response.
-
-    Retries refused connections: a task without a health check counts as running before it listens.
-    """
-    responses: list[str] = []
-
-    def has_response() -> bool:
-        try:
-            responses.append(http_get_once(netns, address, port, path))
-        except ConnectionRefusedError:
-            return False
-        return True
-
-    wait_until(has_response, f"{address}:{port} to listen", 10)
-    return responses[0]
-
-
-def http_get_once(netns: Path, address: str, port: int, path: str = "/") -> str:
-    """Send one GET from a network namespace; return the last line of the response."""
-
-    def send() -> str:
-        with socket.create_connection((address, port), 5) as connection:
-            connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
-            return connection.makefile().read().splitlines()[-1]
-
-    return in_namespace(netns, send)
-
-
 def wait_until_resolved(netns: Path, name: str) -> None:
     """Wait until a name has exactly one address."""
     wait_until(lambda: len(resolve(netns, name)) == 1, f"{name} to resolve")
-
-
-def short_ids(tasks: list[dict[str, Any]]) -> set[str]:
-    """Return the short container IDs of tasks, which are also their hostnames."""
-    return {task["Status"]["ContainerStatus"]["ContainerID"][:12] for task in tasks}
 
 
 def test_tasks_on_three_nodes_resolve_and_reach_each_other(swarm: Cluster) -> None:
@@ -260,41 +214,6 @@ def test_local_ingress_policy_routes_only_to_local_tasks(swarm: Cluster) -> None
     wait_until(lambda: get_health(client, worker) == (503, 0), "the node to have no task")
     manager.docker("service", "update", "-d", "--label-rm", "skep.ingress.health-port", "web")
     wait_until(lambda: get_health(client, worker) == (0, 0), "the port to be closed")
-
-
-def get_health(netns: Path, host: Host) -> tuple[int, int]:
-    """Return the HTTP status of a node's health port, and its number of local tasks."""
-
-    def send() -> tuple[int, int]:
-        with socket.create_connection((host.address, 9090), 5) as connection:
-            connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
-            head, _, body = connection.makefile().read().partition("\n\n")
-        return int(head.split()[1]), int(json.loads(body)["localEndpoints"])
-
-    try:
-        return in_namespace(netns, send)
-    except (OSError, IndexError):  # refused, or closed before the response
-        return 0, 0
-
-
-def try_http_get(netns: Path, address: str, port: int) -> str:
-    """Like `http_get_once`, but return "" on failure."""
-    try:
-        return http_get_once(netns, address, port)
-    except (OSError, IndexError):
-        return ""
-
-
-def inspect_container(host: Host, name: str) -> dict[str, Any]:
-    """Return `docker inspect` of a container."""
-    containers: list[dict[str, Any]] = json.loads(host.docker("inspect", name).stdout)
-    return containers[0]
-
-
-def run_container(host: Host, name: str, *args: str) -> Path:
-    """Run a standalone container; return the path of its network namespace."""
-    host.docker("run", "-d", "--name", name, "--stop-timeout", "0", *args)
-    return Path(str(inspect_container(host, name)["NetworkSettings"]["SandboxKey"]))
 
 
 def test_standalone_containers_join_attachable_networks(swarm: Cluster) -> None:

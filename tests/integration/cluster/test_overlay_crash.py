@@ -20,7 +20,7 @@ from tests.integration.cluster.lan import run
 from tests.integration.cluster.overlay_tables import wait_for_correct_tables
 from tests.integration.cluster.services import load_busybox
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     SLEEP,
     create_network,

@@ -14,26 +14,31 @@ from typing import Any, NamedTuple
 from tests.integration.cluster.cpu_priority import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.overlay_tables import kernel_entries, wait_for_correct_tables
 from tests.integration.cluster.persistent_connection import echo_connection
-from tests.integration.cluster.services import create_service, wait_for_tasks, wait_until_empty
+from tests.integration.cluster.services import (
+    container_of,
+    create_service,
+    host_of,
+    wait_for_tasks,
+    wait_until_empty,
+)
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     SLEEP,
     create_network,
-    host_netns,
     http_get,
     inspect_container,
     resolve,
     run_container,
     try_http_get,
 )
-from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.overlay_harness import in_namespace
 from tests.support.waiting import wait_until
 

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import create_service, wait_for_tasks
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.services import create_service, host_of, wait_for_tasks
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     create_network,
-    host_netns,
     http_get_once,
     resolve,
     short_ids,
     task_netns,
     try_http_get,
 )
-from tests.integration.cluster.test_tasks import host_of
-from tests.integration.node.test_overlay_paths import CLOSED_PORT
+from tests.integration.node.overlay_flows import CLOSED_PORT
 from tests.support.waiting import wait_until
 
 HEARTBEAT = "5s"

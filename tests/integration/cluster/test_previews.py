@@ -9,6 +9,7 @@ import pytest
 
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, log_in
+from tests.integration.cluster.projects import list_volumes
 from tests.integration.cluster.swarm import wait_for_node_state
 from tests.manual import shell
 from tests.manual.pages import example
@@ -84,10 +85,6 @@ def assert_nothing_left(swarm, text):
         wait_until(lambda: not list_traces(swarm, text), "the last trace to go", timeout_s=120)
     finally:
         assert list_traces(swarm, text) == []
-
-
-def list_volumes(*hosts):
-    return {volume["Name"] for host in hosts for volume in host.get("/volumes")["Volumes"]}
 
 
 def test_removal_deletes_moved_and_restored_volumes_and_the_next_preview_is_empty(swarm, deployer):

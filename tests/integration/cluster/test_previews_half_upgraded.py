@@ -8,11 +8,10 @@ from functools import partial
 import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.projects import list_volumes, write
 from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_until_settled
-from tests.integration.cluster.test_previews import list_volumes
-from tests.integration.cluster.test_stack_builds import write
 from tests.manual import shell
 
 pytestmark = pytest.mark.timeout(600)

@@ -4,9 +4,10 @@ import json
 
 import pytest
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.services import remove_services
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import host_netns, try_http_get
+from tests.integration.cluster.task_networks import try_http_get
 from tests.support.waiting import wait_until
 
 PORT = 8093

@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.replication import (
     ECHO_PORT,
@@ -18,16 +19,14 @@ from tests.integration.cluster.replication import (
     read_roles,
     set_role,
 )
-from tests.integration.cluster.services import load_busybox
+from tests.integration.cluster.services import container_of, host_of, load_busybox
 from tests.integration.cluster.swarm import init_swarm, join, wait_until_settled
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     create_network,
-    host_netns,
     resolve,
     task_netns,
     try_http_get,
 )
-from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.overlay_harness import in_namespace
 from tests.support.waiting import wait_until
 

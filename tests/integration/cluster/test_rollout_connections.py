@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import (
+    HEALTH_CHECK,
     create_service,
     remove_services,
     running_tasks,
@@ -21,14 +23,12 @@ from tests.integration.cluster.services import (
     wait_until_converged,
 )
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     create_network,
-    host_netns,
     resolve,
     task_netns,
     try_http_get,
 )
-from tests.integration.cluster.test_rollouts import HEALTH_CHECK
 from tests.support.waiting import wait_until
 
 PORT = 8091

@@ -12,12 +12,13 @@ from typing import Any
 
 import pytest
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all
 from tests.integration.cluster.services import remove_services, running_tasks, wait_for_tasks
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import host_netns, try_http_get
+from tests.integration.cluster.task_networks import try_http_get
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,

@@ -8,9 +8,15 @@ from contextlib import closing, suppress
 import pytest
 
 from tests.integration.cluster.gateway import Connection, get, host_netns, needs_haproxy
-from tests.integration.cluster.services import create_service, remove_services, wait_for_tasks
-from tests.integration.cluster.test_overlay import try_http_get
-from tests.integration.cluster.test_rollouts import HEALTH_CHECK, rollout_state, update
+from tests.integration.cluster.services import (
+    HEALTH_CHECK,
+    create_service,
+    remove_services,
+    rollout_state,
+    update,
+    wait_for_tasks,
+)
+from tests.integration.cluster.task_networks import try_http_get
 from tests.support.waiting import wait_until
 
 PORT = 8091

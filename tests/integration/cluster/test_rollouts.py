@@ -9,18 +9,21 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import (
+    HEALTH_CHECK,
     create_service,
     remove_services,
+    rollout_state,
+    update,
     wait_for_tasks,
     wait_until_converged,
 )
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     create_network,
-    host_netns,
     resolve,
     task_netns,
     try_http_get,
@@ -33,10 +36,6 @@ from tests.support.waiting import wait_until
 PORT = 8090
 SERVER = (
     "busybox", "sh", "-c", "mkdir /w; echo $WORD > /w/index.html; exec httpd -f -p 80 -h /w",
-)  # fmt: skip
-HEALTH_CHECK = (
-    "--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "5m",
-    "--health-start-interval", "100ms", "--health-start-period", "30s",
 )  # fmt: skip
 
 START_GLOBAL_CANARY = """\
@@ -65,10 +64,6 @@ def count_responses(netns: Path, address: str, port: int, number: int) -> Counte
     return Counter(try_http_get(netns, address, port).strip() for _ in range(number))
 
 
-def rollout_state(manager: Host) -> str:
-    return manager.skep("rollout", "status", "web").partition(";")[0]
-
-
 def create_web(manager: Host, *labels: str) -> None:
     """Create the service with these rollout labels, and wait for its four tasks."""
     label_flags = [word for label in labels for word in ("--label", f"skep.rollout.{label}")]
@@ -77,10 +72,6 @@ def create_web(manager: Host, *labels: str) -> None:
         *label_flags, "-e", "WORD=old", *SERVER,
     )  # fmt: skip
     wait_for_tasks(manager, "web", 4)
-
-
-def update(manager: Host, word: str) -> None:
-    manager.docker("service", "update", "-d", "--env-add", f"WORD={word}", "web")
 
 
 def test_canary_gets_its_share_and_abort_loses_no_request(swarm: Cluster) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
+from tests.integration.cluster.manager_on_host import ManagerOnHost
 from tests.integration.cluster.releases import UpgradableHost, cache_release
 from tests.integration.cluster.services import running_tasks, wait_for_tasks
 from tests.integration.cluster.swarm import (
@@ -15,7 +16,6 @@ from tests.integration.cluster.swarm import (
     wait_for_node_state,
     write_with_retry,
 )
-from tests.integration.cluster.test_manager_without_agent import ManagerOnHost
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.registry import run_registry
 from tests.manual import shell

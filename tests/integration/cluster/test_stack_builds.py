@@ -10,14 +10,13 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.access import call_as_root
+from tests.integration.cluster.projects import AT_ONCE, QUICK, write
 from tests.integration.cluster.services import running_tasks
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.trust_policies import policy
 from tests.support.waiting import wait_until
 
-AT_ONCE = "{parallelism: 0, monitor: 100ms}"
-QUICK = f"update_config: {AT_ONCE}, rollback_config: {AT_ONCE}"
 IDLE = "deploy: {replicas: 0}"
 
 STACK_WITH_BUILD_SECRET = """\
@@ -43,13 +42,6 @@ def manager(swarm):
     """Provide the manager, with an empty working directory."""
     shutil.rmtree(shell.home(swarm[0]))
     return swarm[0]
-
-
-def write(host, files):
-    for name, text in files.items():
-        path = shell.home(host) / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text)
 
 
 def get_image(manager, service):

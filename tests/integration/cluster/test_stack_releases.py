@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from tests.integration.cluster.docker_cli import needs_docker_cli
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.cluster.test_overlay import host_netns
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.cluster.services import create_service, tasks, wait_for_tasks
-from tests.integration.cluster.test_network_plugins import run_managed_driver
+from tests.integration.cluster.task_networks import run_managed_driver
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.waiting import wait_until

@@ -9,10 +9,9 @@ from manager.orchestrator.groups.core.rule import SETTLE_NS
 from skep.process.times import from_api_time
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.replication import create_group, read_roles
-from tests.integration.cluster.services import load_busybox, running_tasks
+from tests.integration.cluster.services import host_of, load_busybox, running_tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.cluster.test_overlay import create_network
-from tests.integration.cluster.test_tasks import host_of
+from tests.integration.cluster.task_networks import create_network
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -12,7 +12,9 @@ import pytest
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.services import (
+    container_of,
     create_service,
+    host_of,
     remove_services,
     running_tasks,
     tasks,
@@ -30,16 +32,6 @@ def _clean_up(swarm: Cluster) -> Iterator[None]:
     """Remove the test's services, and wait until their containers are gone."""
     yield
     remove_services(swarm)
-
-
-def host_of(swarm: Cluster, task: dict[str, Any]) -> Host:
-    """Return the host that a task runs on."""
-    return next(host for host in swarm if host.info()["NodeID"] == task["NodeID"])
-
-
-def container_of(swarm: Cluster, task: dict[str, Any]) -> dict[str, Any]:
-    """Return `docker inspect` of a task's container, from the host that runs it."""
-    return host_of(swarm, task).inspect(task["Status"]["ContainerStatus"]["ContainerID"])
 
 
 def output_of(swarm: Cluster, task: dict[str, Any]) -> str:

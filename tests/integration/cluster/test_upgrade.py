@@ -23,6 +23,7 @@ from tests.integration.cluster.releases import (
     cache_release,
 )
 from tests.integration.cluster.services import (
+    container_ids,
     create_service,
     load_busybox,
     running_tasks,
@@ -98,10 +99,6 @@ class ConfigWriter:
 def _schema(manager: Host) -> int:
     schema: int = manager.get("/cluster/status")["Schema"]
     return schema
-
-
-def container_ids(hosts: Sequence[Host]) -> list[str]:
-    return [host.docker("ps", "-q", "--no-trunc").stdout for host in hosts]
 
 
 @pytest.mark.timeout(600)  # six restarts of daemons, each waited for

@@ -12,6 +12,12 @@ import pytest
 from manager.gateway.core.dns_zones import parse_zones
 from manager.gateway.dns01.request import TxtAction, TxtRequest
 from tests.fakes.dns_zones import APEX, CHALLENGE, WILDCARD
+from tests.integration.cluster.acme_services import (
+    TIMEOUT_S,
+    create_acme_service,
+    wait_for_https,
+    wait_for_problems,
+)
 from tests.integration.cluster.gateway import load_web, needs_haproxy
 from tests.integration.cluster.name_servers import (
     KEY_SECRET,
@@ -21,12 +27,6 @@ from tests.integration.cluster.name_servers import (
 )
 from tests.integration.cluster.pebble import needs_pebble, pebble_on, use_pebble
 from tests.integration.cluster.swarm import leader_of
-from tests.integration.cluster.test_gateway_https import (
-    TIMEOUT_S,
-    create_acme_service,
-    wait_for_https,
-    wait_for_problems,
-)
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.waiting import wait_until

@@ -10,7 +10,9 @@ import pytest
 
 from tests.integration.cluster.cleartext import capture_cleartext
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
+from tests.integration.cluster.images import load
 from tests.integration.cluster.internet import (
     Nat,
     Provider,
@@ -18,20 +20,23 @@ from tests.integration.cluster.internet import (
     create_wireguard_swarm,
     hosts_at_providers,
 )
-from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.services import (
+    container_of,
+    create_service,
+    host_of,
+    load_busybox,
+    wait_for_tasks,
+)
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import init_swarm, join, wait_until_settled
-from tests.integration.cluster.test_cluster_images import load
-from tests.integration.cluster.test_overlay import (
+from tests.integration.cluster.task_networks import (
     HOSTNAME_SERVER,
     create_network,
-    host_netns,
     resolve,
     short_ids,
     task_netns,
     try_http_get,
 )
-from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import ESP_UNSUPPORTED_REASON, capture_packets
 from tests.manual import shell

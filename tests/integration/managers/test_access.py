@@ -26,8 +26,15 @@ from skep.api.http.app import Api
 from skep.api.http.listeners import TcpAddress
 from skep.api.http.server_tls import TlsFiles
 from skep.process.tasks import race
-from tests.api.served import Client, Reply, parse_reply, serve
-from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
+from tests.api.served import (
+    SERVING,
+    Client,
+    Reply,
+    find_digest,
+    parse_reply,
+    serve,
+    wait_for_status,
+)
 from tests.fakes.access import FakeAuditLog, local_user
 from tests.integration.cluster.releases import cache_release
 from tests.integration.managers.conftest import MakeManager

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.process import ManagerProcess
-from tests.integration.managers.test_standalone import StandaloneCluster
+from tests.integration.managers.standalone import StandaloneCluster
 from tests.support.waiting import wait_until
 
 

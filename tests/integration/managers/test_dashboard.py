@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 
 from skep.api.access.failures import BURST
-from tests.integration.managers.test_logins import POLICY, Site, create_site
+from tests.integration.managers.login_site import POLICY, Site, create_site
 from tests.oidc import browser
 from tests.oidc.servers import PersonProvider, ThinTokenProvider, run_issuer
 from tests.support.browser import CHROMIUM, launch_chromium

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import cache_release
-from tests.integration.managers.conftest import MakeManager, is_settled
+from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import join
+from tests.integration.managers.leadership import find_leader, restart_on
 from tests.integration.managers.process import ManagerProcess
 from tests.support.waiting import wait_until
 
@@ -53,23 +53,6 @@ REFUSED = [
 ]
 
 
-def _leader(managers: list[ManagerProcess]) -> ManagerProcess:
-    wait_until(
-        lambda: all(is_settled(manager, len(managers)) for manager in managers), timeout_s=60
-    )
-    statuses = [manager.get("/cluster/status") for manager in managers]
-    leaders = (status["NodeID"] == status["LeaderID"] for status in statuses)
-    return next(
-        (manager for manager, leads in zip(managers, leaders, strict=True) if leads), managers[0]
-    )
-
-
-def _restart(manager: ManagerProcess, release: Path | None) -> None:
-    assert manager.stop() == 0
-    manager.release = release
-    assert manager.start()["ready"]
-
-
 @pytest.mark.timeout(400)  # several restarts of managers, each waited for
 def test_features_are_refused_until_the_last_manager_is_upgraded(make_manager: MakeManager) -> None:
     release = cache_release("0.1.0")
@@ -78,7 +61,7 @@ def test_features_are_refused_until_the_last_manager_is_upgraded(make_manager: M
     old.init()
     for manager in new:
         join(manager, old)
-    _leader(managers)
+    find_leader(managers)
     assert old.request("POST", "/services/create", _service("web", {})).status == 201
     assert old.request("POST", "/configs/create", {"Name": "site", "Data": "eA=="}).status == 201
 
@@ -86,16 +69,16 @@ def test_features_are_refused_until_the_last_manager_is_upgraded(make_manager: M
     assert _refusals(new[0]) == REFUSED
 
     def is_led_by_new() -> bool:
-        if _leader(managers) is old:
-            _restart(old, release)
-        return _leader(managers) is not old
+        if find_leader(managers) is old:
+            restart_on(old, release)
+        return find_leader(managers) is not old
 
     wait_until(is_led_by_new, timeout_s=120)
     assert [_refusals(manager) for manager in managers] == [REFUSED] * 3
     assert [service["Spec"]["Labels"] for service in old.get("/services")] == [{}]
 
-    _restart(old, None)
-    _leader(managers)
+    restart_on(old, None)
+    find_leader(managers)
     wait_until(lambda: new[0].get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, timeout_s=60)
     for number, manager in enumerate(managers):
         created = manager.request("POST", "/services/create", _service(f"s{number}", CANARY))

@@ -10,8 +10,8 @@ from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import cache_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import join
+from tests.integration.managers.leadership import find_leader, restart_on
 from tests.integration.managers.process import ManagerProcess
-from tests.integration.managers.test_older_leader import _leader, _restart
 from tests.support.waiting import wait_until
 
 
@@ -34,7 +34,7 @@ def test_versions_are_taken_over_and_a_mixed_cluster_rotates(make_manager: MakeM
     ids = [old.request("POST", "/secrets/create", {"Name": "key", "Data": "eA=="}).json()["ID"]]
     ids.append(_rotate(old, b"2"))
     join(new, old)
-    assert _leader(managers) is old
+    assert find_leader(managers) is old
 
     ids.append(_rotate(new, b"3"))
 
@@ -45,17 +45,17 @@ def test_versions_are_taken_over_and_a_mixed_cluster_rotates(make_manager: MakeM
         assert "need a newer version of Skep" in response.json()["message"]
 
     def is_led_by_new() -> bool:
-        if _leader(managers) is old:
-            _restart(old, release)
-        return _leader(managers) is new
+        if find_leader(managers) is old:
+            restart_on(old, release)
+        return find_leader(managers) is new
 
     wait_until(is_led_by_new, timeout_s=120)
     ids.append(_rotate(old, b"4"))
     taken_over = [(number, id_, "unknown") for number, id_ in enumerate(ids, 1)]
     assert _history(new) == taken_over
 
-    _restart(old, None)
-    _leader(managers)
+    restart_on(old, None)
+    find_leader(managers)
     wait_until(lambda: new.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, timeout_s=60)
     assert old.request("POST", "/secrets/key/rollback", {"To": 2}).status == 200
     assert _history(old) == [*taken_over, (5, ids[1], "rollback")]

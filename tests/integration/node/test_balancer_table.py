@@ -8,8 +8,8 @@ from engine.overlay.adapters.sandbox_nft import SandboxNft
 from engine.overlay.balance import rebuild_balancer
 from engine.overlay.core.balance import TABLE, BalancerTable
 from tests.integration.cluster.lan import run
-from tests.integration.node.test_overlay_doctor import pair
-from tests.integration.node.test_routing_mesh_tables import netns
+from tests.integration.node.overlay_flows import pair
+from tests.integration.node.routing_mesh import netns
 
 __all__ = ["netns", "pair"]
 

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 import urllib.request
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from tests.integration.node.compose_project import BINARY, Project
 from tests.integration.node.node import Node
 from tests.support.waiting import wait_until
 
-BINARY = shutil.which("docker-compose")
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-compose")
 PROJECT = """
 version: "2.4"
@@ -46,31 +43,6 @@ services:
     build: {context: ., args: {WHO: ann}}
     command: cat /who /f
 """
-
-
-@dataclass(frozen=True)
-class Project:
-    """A directory with a compose file, and the daemon to run it on."""
-
-    node: Node
-    directory: Path
-
-    def __call__(self, *args: str) -> str:
-        """Run docker-compose, and return its combined stdout and stderr."""
-        assert BINARY is not None
-        result = subprocess.run(
-            [BINARY, "--ansi", "never", *args],
-            cwd=self.directory,
-            env={**os.environ, "DOCKER_HOST": self.node.url, "COMPOSE_PROJECT_NAME": "shop"},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=90,
-            check=False,
-            text=True,
-        )
-        assert result.returncode == 0, result.stdout
-        return result.stdout
 
 
 @pytest.fixture

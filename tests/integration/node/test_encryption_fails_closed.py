@@ -8,16 +8,22 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 
-from engine.keeper.wiring import HostKeeper
 from engine.overlay.core.esp import NAMESPACE_TABLE, namespace_filter_script
 from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from engine.overlay.networks import put_overlay
 from tests.integration.node.frame_kinds import unexpected_frames
+from tests.integration.node.overlay_encryption import (
+    build_vxlan_payload,
+    make_keys,
+    run_keeper,
+    send_continuously,
+    serve_echo,
+    start_containers,
+)
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -32,13 +38,6 @@ from tests.integration.node.overlay_harness import (
     serve_name,
 )
 from tests.integration.node.packet_capture import capture_packets, needs_esp
-from tests.integration.node.test_overlay_encryption import (
-    build_vxlan_payload,
-    make_keys,
-    send_continuously,
-    serve_echo,
-    start_containers,
-)
 from tests.support.waiting import wait_until
 
 _PLAIN = "net2aaaaaaaaaaaaaaaaaaaaa"
@@ -49,16 +48,6 @@ def nodes() -> Iterator[list[OverlayNode]]:
     """Yield two nodes without a network."""
     with overlay_nodes(2) as created:
         yield created
-
-
-@contextmanager
-def run_keeper(node: OverlayNode) -> Iterator[HostKeeper]:
-    """Run a keeper on a node whose networks may already exist."""
-    keeper = node.run(node.harness.start_keeper())
-    try:
-        yield keeper
-    finally:
-        node.run(keeper.close())
 
 
 def send(node: OverlayNode, payload: bytes) -> None:

@@ -6,8 +6,8 @@ import io
 import os
 import tarfile
 
+from tests.integration.node.full_disk import NO_SPACE, assert_usable, free_space, small_daemon
 from tests.integration.node.node import Node
-from tests.integration.node.test_full_disk import NO_SPACE, assert_usable, free_space, small_daemon
 from tests.support.waiting import wait_until
 
 __all__ = ["small_daemon"]

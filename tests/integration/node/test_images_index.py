@@ -6,7 +6,6 @@ import json
 import os
 import urllib.request
 from collections.abc import AsyncIterator
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -14,40 +13,28 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from engine.images.create_index import (
-    IndexSpec,
-    PlatformImage,
-    create_index,
-    store_attestation,
-    store_document,
-)
 from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
 from engine.images.list import list_images
-from engine.images.manifests import get_manifest
 from engine.images.push import push
 from engine.images.release import restore
 from engine.images.remove import prune, remove
 from engine.images.save import save
-from engine.images.tag import tag, tag_index
+from engine.images.tag import tag
 from skep.api.errors import Conflict, NotFound
 from skep.registry.core.manifest import (
     ACCEPTED_MANIFESTS,
-    OCI_CONFIG,
     OCI_INDEX,
-    Descriptor,
-    Manifest,
     OciPlatform,
 )
+from tests.integration.node.image_archives import AMD64, ARM64, NAME, tag_as_index
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
-NAME = "docker.io/library/x:latest"
 API_VERSION = (1, 56)
-AMD64, ARM64 = (OciPlatform(os="linux", architecture=arch) for arch in ("amd64", "arm64"))
 BASE = make_layer([ImageFile("base", b"base")])
 
 
@@ -63,30 +50,6 @@ async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
     await store.env.uploads.close()
     await store.env.registry.close()
     store.snapshotter.close()
-
-
-async def tag_as_index(images: ImageStoreHarness) -> None:
-    """Tag an index of all images in the store as `x`."""
-    env = images.env
-    records = sorted(env.store.all(), key=lambda image: image.architecture)
-    with ExitStack() as leases:
-        descriptor, _ = get_manifest(env, records[0])
-        config = await store_document(env, b'{"os":"unknown"}', leases)
-        statement = await store_document(env, b'{"predicate":{}}', leases)
-        manifest = Manifest(
-            schemaVersion=2,
-            config=Descriptor(mediaType=OCI_CONFIG, digest=config, size=16),
-            layers=[
-                Descriptor(mediaType="application/vnd.in-toto+json", digest=statement, size=16)
-            ],
-        )
-        attestation = await store_attestation(env, descriptor, manifest, leases)
-        parts = [PlatformImage(image=record, platform=record.platform) for record in records]
-        parts[0] = PlatformImage(image=records[0], platform=AMD64, attestations=[attestation])
-        index = await create_index(
-            env, IndexSpec(image=records[0].id, platform_images=parts), leases
-        )
-        await tag_index(env, index, [NAME])
 
 
 def image_ids(images: ImageStoreHarness) -> list[str]:

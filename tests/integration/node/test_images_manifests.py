@@ -20,11 +20,11 @@ from engine.images.tag import tag
 from engine.routes.images import stream_pull
 from skep.api.errors import Conflict, NotFound
 from skep.registry.core.manifest import OciPlatform
-from tests.integration.node import test_save_formats as formats
+from tests.integration.node import image_archives
+from tests.integration.node.image_archives import tag_as_index
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY
-from tests.integration.node.test_images_index import tag_as_index
 
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
 
@@ -83,7 +83,7 @@ async def save_and_remove(images, ref):
 
 @pytest.mark.parametrize("layers", ["plain plain", "gzip plain", "gzip gzip"])
 async def test_local_and_pushed_digests_survive_save_and_load(images, registry, layers):
-    await images.load(formats.docker_archive(layers.split()))
+    await images.load(image_archives.docker_archive(layers.split()))
     target = f"{registry.host}/app:1"
     await tag(images.env, "app:1", target, "")
     await remove(images.env, "app:1")
@@ -100,7 +100,7 @@ async def test_local_and_pushed_digests_survive_save_and_load(images, registry, 
 
 
 async def test_manifest_with_zstd_survives_save_and_load(images):
-    archive, digest = formats.oci_archive(["gzip", "zstd"])
+    archive, digest = image_archives.oci_archive(["gzip", "zstd"])
     await images.load(archive)
 
     await images.load(await save_and_remove(images, "app:1"))

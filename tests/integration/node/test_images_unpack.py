@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import hashlib
-import io
 import os
 import stat
 import struct
@@ -20,8 +19,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from engine.images.adapters.overlayfs import OverlaySnapshotter
-from engine.images.ports import Layer
 from skep.api.errors import InvalidArgument
+from tests.integration.node.layers import entry, make_tar, unpack
 from tests.support.examples import scaled
 from tests.support.waiting import wait_until
 
@@ -34,37 +33,6 @@ def store(tmp_path: Path) -> Iterator[OverlaySnapshotter]:
     snapshotter = OverlaySnapshotter(tmp_path)
     yield snapshotter
     snapshotter.close()
-
-
-def entry(name: str, kind: bytes = tarfile.REGTYPE, **fields: object) -> tarfile.TarInfo:
-    """Return a tar header."""
-    header = tarfile.TarInfo(name)
-    header.type = kind
-    for key, value in fields.items():
-        setattr(header, key, value)
-    return header
-
-
-def make_tar(*members: tarfile.TarInfo | tuple[tarfile.TarInfo, bytes], pax: bool = True) -> bytes:
-    """Return a tar of the members, each a header or a header with its content."""
-    out = io.BytesIO()
-    tar_format = tarfile.PAX_FORMAT if pax else tarfile.GNU_FORMAT
-    with tarfile.open(fileobj=out, mode="w", format=tar_format) as tar:
-        for member in members:
-            header, content = member if isinstance(member, tuple) else (member, b"")
-            header.size = len(content)
-            tar.addfile(header, io.BytesIO(content))
-    return out.getvalue()
-
-
-async def unpack(
-    store: OverlaySnapshotter, root: Path, content: bytes, parent: str | None = None
-) -> tuple[Path, Layer]:
-    """Unpack a blob from a file named after its digest, as in the blob store."""
-    blob = root / hashlib.sha256(content).hexdigest()
-    blob.write_bytes(content)
-    layer = await store.unpack(parent, blob)
-    return store.layer_path(layer.chain_id), layer
 
 
 async def assert_refused(store: OverlaySnapshotter, root: Path, content: bytes) -> str:

@@ -6,14 +6,11 @@ import os
 import shutil
 import tarfile
 from collections.abc import AsyncIterator
-from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
 from engine.core.id_maps import IdMap, IdMaps
-from engine.images.adapters.overlayfs import OverlaySnapshotter
-from engine.images.core.image_config import chain_ids
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -21,8 +18,8 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
+from tests.integration.node.layers import LayerStack, entry, make_tar
 from tests.integration.node.node import Node
-from tests.integration.node.test_images_unpack import entry, make_tar, unpack
 
 FILE, DIRECTORY, LINK = tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE
 BASE = make_tar(
@@ -33,34 +30,6 @@ BASE = make_tar(
     entry("home/app/old"),
     entry("run", LINK, linkname="tmp"),
 )  # fmt: skip
-
-
-class LayerStack:
-    """A snapshotter, and containers on layers that it unpacked."""
-
-    def __init__(self, root: Path, ids: IdMaps | None = None) -> None:
-        self.root = root
-        self.ids = ids
-        self.store = OverlaySnapshotter(root, ids)
-        self.chains: list[str] = []
-        self.mounted: list[str] = []
-
-    async def unpack(self, *layers: bytes) -> None:
-        """Unpack layers (listed base first) from the top down; parents need not exist yet."""
-        self.chains = chain_ids([f"sha256:{sha256(layer).hexdigest()}" for layer in layers])
-        for parent, content in reversed([*zip([None, *self.chains], layers, strict=False)]):
-            await unpack(self.store, self.root, content, parent)
-
-    async def mount_container(self, name: str = "box") -> Path:
-        """Return the mounted rootfs of a new container on all layers."""
-        await self.store.prepare(name, self.chains)
-        self.mounted.append(name)
-        return await self.store.mount(name)
-
-    def restart(self) -> None:
-        """Reopen the store, as the next daemon would."""
-        self.store.close()
-        self.store = OverlaySnapshotter(self.root, self.ids)
 
 
 @pytest.fixture

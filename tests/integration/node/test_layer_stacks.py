@@ -10,8 +10,7 @@ from pathlib import Path
 from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
 
-from tests.integration.node.test_images_unpack import entry, make_tar
-from tests.integration.node.test_implicit_directories import LayerStack
+from tests.integration.node.layers import LayerStack, entry, make_tar
 from tests.support.examples import scaled
 from tests.support.waiting import wait_until
 

@@ -13,7 +13,7 @@ import pytest
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node
-from tests.integration.node.test_requests import SLEEPER, send_request
+from tests.integration.node.raw_requests import SLEEPER, send_request
 from tests.support.waiting import wait_until
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.integration.node.host_firewall import HOST, HostNode, host
 from tests.integration.node.network_harness import run
-from tests.integration.node.test_host_firewall import HOST, HostNode, host
 from tests.support.waiting import wait_until
 
 __all__ = ["host"]

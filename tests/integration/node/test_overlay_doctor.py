@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
 from itertools import count
-
-import pytest
 
 from engine.networks.core.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import set_services
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
+from tests.integration.node.overlay_flows import pair
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -20,15 +18,9 @@ from tests.integration.node.overlay_harness import (
     fetch_name,
     member,
     serve_name,
-    two_nodes,
 )
 
-
-@pytest.fixture
-def pair() -> Iterator[list[OverlayNode]]:
-    """Yield two nodes on the network, with container a on the first and b on the second."""
-    with two_nodes() as nodes:
-        yield nodes
+__all__ = ["pair"]
 
 
 def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:

@@ -8,23 +8,27 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import ExitStack
 
 import pytest
 
 from engine.networks.sandbox import INGRESS_SANDBOX
-from engine.overlay.adapters.conntrack import Conntrack
 from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
+from tests.integration.node.overlay_flows import (
+    PORT,
+    has_flow_to,
+    netns_of,
+    start_connect,
+    try_receive,
+)
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    in_namespace,
     member,
     network,
     overlay_nodes,
@@ -34,7 +38,6 @@ from tests.support.waiting import wait_until
 
 VIP = "10.0.7.100"
 ADDRESSES = {"c": "10.0.7.2", "t1": "10.0.7.3", "t2": "10.0.7.4", "n1": "10.0.7.12"}
-PORT = 80
 DROP_ALL_INPUT = (
     "table inet silent { chain in { type filter hook input priority 0; policy drop; }; }"
 )
@@ -82,26 +85,6 @@ def silence(node: OverlayNode, name: str) -> None:
     """Make a task drop all incoming packets."""
     netns_path = node.env.links.namespace_path(name)
     run("nsenter", f"--net={netns_path}", "nft", DROP_ALL_INPUT)
-
-
-def start_connect(netns_path: Path, address: str) -> socket.socket:
-    """Start a non-blocking connection from a namespace."""
-
-    def connect() -> socket.socket:
-        client = socket.socket()
-        client.settimeout(0)
-        client.connect_ex((address, PORT))
-        return client
-
-    return in_namespace(netns_path, connect)
-
-
-def try_receive(client: socket.socket) -> bytes | None:
-    """Return the data received so far, or None. Errors: OSError."""
-    try:
-        return client.recv(100)
-    except BlockingIOError:
-        return None
 
 
 def is_reset(client: socket.socket) -> bool:
@@ -180,18 +163,3 @@ def test_established_connection_to_a_dead_task_is_reset(
                 after_flow_cleanup(node1, lambda connection=client: is_reset(connection)),
                 "the refusal",
             )
-
-
-def netns_of(node: OverlayNode, name: str) -> Path:
-    """Return the path of a container's network namespace."""
-    return Path(node.env.links.namespace_path(name))
-
-
-def has_flow_to(netns_path: Path, address: str) -> bool:
-    """Return whether a conntrack flow in a namespace is translated to `address`."""
-
-    def check() -> bool:
-        with closing(Conntrack()) as table:
-            return any(table.list_flows([address]))
-
-    return in_namespace(netns_path, check)

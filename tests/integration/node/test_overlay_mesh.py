@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from ipaddress import ip_address, ip_network
 from itertools import product
-from pathlib import Path
 
 import pytest
 
@@ -24,7 +23,6 @@ from engine.overlay.ingress import (
     open_ingress,
     set_published_services,
 )
-from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
@@ -34,47 +32,19 @@ from tests.integration.node.overlay_harness import (
     fetch_name,
     in_namespace,
     member,
-    network,
-    overlay_nodes,
     serve_name,
+)
+from tests.integration.node.routing_mesh import (
+    PORT,
+    addresses_of,
+    netns_of,
+    pair,
 )
 from tests.integration.node.sctp import raw_socket, receives_init, send_init
 
-DUAL = (("10.0.7.0/24", 4097), ("fd07::/64", 4098))
-PORT = 7000
+__all__ = ["pair"]
+
 VIP = "10.0.7.100"
-
-DualStackAddress = tuple[str, str]
-
-
-@pytest.fixture
-def pair() -> Iterator[list[OverlayNode]]:
-    """Yield two nodes with the ingress network: the task t1 on the first, t2 on the other."""
-    with overlay_nodes(2) as nodes:
-        node1, node2 = nodes
-        for number, node in enumerate(nodes, start=1):
-            record = network(node.address, NET, *DUAL, internal=False, is_ingress=True)
-            node.run(put_overlay(node.overlay, record))
-            node.start(f"t{number}", *addresses_of(number))
-        for node, first, second in ((node1, None, node2), (node2, node1, None)):
-            owners = {"t1": first, "t2": second, "n1": first, "n2": second}
-            node.set_members(
-                {
-                    name: member(owner, name, *addresses_of(number))
-                    for number, (name, owner) in zip((1, 2, 11, 12), owners.items(), strict=True)
-                },
-                replace_all=True,
-            )
-        for number, node in enumerate(nodes, start=11):
-            node.run(open_ingress(node.overlay, NET, addresses_of(number)))
-        yield nodes
-        for node in nodes:
-            node.run(close_ingress(node.overlay))
-
-
-def addresses_of(number: int) -> DualStackAddress:
-    """Return a member's IPv4 and IPv6 addresses."""
-    return f"10.0.7.{number + 1}", f"fd07::{number + 1:x}"
 
 
 def publish(node: OverlayNode, protocol: str, targets: Mapping[str, int]) -> None:
@@ -383,11 +353,6 @@ def test_routes_and_masquerading_are_removed_with_the_last_container(
     routes = node1.run_on_host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
     assert [route.split()[0] for route in routes] == [subnet]
     assert "elements" not in node1.run_on_host("nft", "list", "set", "inet", "skep", "clients4")
-
-
-def netns_of(node: OverlayNode, name: str) -> Path:
-    """Return the path of a task's network namespace."""
-    return Path(node.env.links.namespace_path(name))
 
 
 def _open_sender(family: int) -> socket.socket:

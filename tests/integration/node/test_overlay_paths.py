@@ -5,7 +5,6 @@ The peer runs no prober, like a node whose daemon is away or of an earlier relea
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -18,15 +17,20 @@ from engine.overlay.doctor import diagnose
 from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import put_overlay
 from engine.overlay.update import apply_update
-from engine.paths.prober import run_prober
 from engine.paths.report import list_broken_paths, list_silent_nodes, probe_paths
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.node_health import BrokenPath, PathFault
 from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
-from skep.process.clock import SystemClock
-from skep.process.tasks import cancel
 from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
+from tests.integration.node.overlay_flows import (
+    CLOSED_PORT,
+    has_flow_to,
+    netns_of,
+    probing,
+    start_connect,
+    try_receive,
+)
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -37,17 +41,10 @@ from tests.integration.node.overlay_harness import (
     receive_datagrams,
     serve_name,
 )
-from tests.integration.node.test_overlay_flows import (
-    has_flow_to,
-    netns_of,
-    start_connect,
-    try_receive,
-)
 from tests.support.waiting import wait_until
 
 VIP = "10.0.7.100"
 ADDRESSES = {"client": "10.0.7.2", "near": "10.0.7.3", "far": "10.0.7.4", "far2": "10.0.7.5"}
-CLOSED_PORT = "udp dport 4789 drop"
 DEAD_MACHINE = "drop"
 
 
@@ -55,22 +52,6 @@ DEAD_MACHINE = "drop"
 def pair() -> Iterator[list[OverlayNode]]:
     with overlay_nodes(2) as nodes:
         yield nodes
-
-
-@contextmanager
-def probing(node: OverlayNode) -> Iterator[None]:
-    """Run the node's prober."""
-
-    async def start() -> asyncio.Task[None]:
-        task = asyncio.create_task(run_prober(node.overlay, SystemClock()))
-        await asyncio.sleep(0)
-        return task
-
-    task = node.run(start())
-    try:
-        yield
-    finally:
-        node.run(cancel(task))
 
 
 @contextmanager

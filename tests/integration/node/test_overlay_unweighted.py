@@ -20,7 +20,7 @@ from tests.integration.node.overlay_harness import (
     member,
     serve_name,
 )
-from tests.integration.node.test_overlay_mesh import PORT, addresses_of, netns_of, pair
+from tests.integration.node.routing_mesh import PORT, addresses_of, netns_of, pair
 
 __all__ = ["pair"]
 

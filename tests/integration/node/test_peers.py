@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 
 import pytest
 from msgspec.structs import replace
@@ -36,6 +36,7 @@ from skep.registry.download import BlobFile
 from tests.fakes.certificates import FakeCertificates
 from tests.integration.node.image_store import ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.integration.node.volume_moves import Link
 from tests.support.authority import Authority
 from tests.support.ports import free_port
 
@@ -97,40 +98,6 @@ class PeerNode:
 
     def list_names(self, grant):
         return self.store.env.store.references(grant.Digest)
-
-
-class Link:
-    """A TCP proxy that counts the server's bytes. After `limit` of them it stalls or closes."""
-
-    def __init__(self, port, limit, should_close):
-        self.sent_bytes, self.resume = 0, asyncio.Event()
-        self._port, self._limit, self._should_close = port, limit, should_close
-        self.tasks = []
-
-    def accept(self, reader, writer):
-        self.tasks.append(asyncio.create_task(self._serve(reader, writer)))
-
-    async def _serve(self, reader, writer):
-        server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self._port)
-        self.tasks.append(asyncio.create_task(self._copy(reader, server_writer)))
-        try:
-            with suppress(ConnectionError):
-                while data := await server_reader.read(65536):
-                    if self.sent_bytes > self._limit:
-                        if self._should_close:
-                            return
-                        await self.resume.wait()
-                    self.sent_bytes += len(data)
-                    writer.write(data)
-                    await writer.drain()
-        finally:
-            writer.close()
-            server_writer.close()
-
-    async def _copy(self, reader, writer):
-        with suppress(ConnectionError):
-            while data := await reader.read(65536):
-                writer.write(data)
 
 
 class Peers:

@@ -2,28 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
-
-SLEEPER = ("busybox", "sleep", "1000")
-
-
-def send_request(node: Node, method: str, path: str, body: object = None) -> tuple[int, Any]:
-    """Send a request, and return the status and the decoded body."""
-    connection = UnixConnection(node)
-    content = None if body is None else json.dumps(body)
-    connection.request(method, path, content, {"Content-Type": "application/json"})
-    reply = connection.getresponse()
-    raw = reply.read()
-    connection.close()
-    return reply.status, json.loads(raw) if raw else None
+from tests.integration.node.raw_requests import SLEEPER, send_request
 
 
 def links_of(daemon: Node) -> object:

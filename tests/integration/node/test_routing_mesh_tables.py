@@ -3,25 +3,16 @@
 from __future__ import annotations
 
 import re
-import secrets
-from collections.abc import Iterator, Mapping
-
-import pytest
+from collections.abc import Mapping
 
 from engine.overlay.adapters.sandbox_nft import SandboxNft
 from engine.overlay.core.mesh import MeshTable
 from tests.integration.cluster.lan import run
+from tests.integration.node.routing_mesh import netns
+
+__all__ = ["netns"]
 
 PORTS = {("tcp", 8080), ("udp", 53), ("sctp", 7)}
-
-
-@pytest.fixture
-def netns() -> Iterator[str]:
-    """Yield a network namespace."""
-    name = f"mesh-{secrets.token_hex(3)}"
-    run("ip", "netns", "add", name)
-    yield f"/run/netns/{name}"
-    run("ip", "netns", "del", name)
 
 
 def make_targets(*numbers: int) -> Mapping[tuple[str, int], Mapping[str, int]]:

@@ -2,71 +2,25 @@
 
 from __future__ import annotations
 
-import gzip
 import io
 import json
-import lzma
 import tarfile
-from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
-import zstandard
 
 from engine.images.remove import remove
 from engine.images.save import save
+from tests.integration.node.image_archives import (
+    CONFIG,
+    LAYERS,
+    docker_archive,
+    encode,
+    member_name,
+    oci_archive,
+)
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
-from tests.integration.node.images import ImageFile, ImageSpec, image_config, make_layer
 from tests.integration.node.registry import digest_of
-
-LAYERS = [make_layer([ImageFile(name, name.encode() * 300_000)]) for name in ("base", "top")]
-CONFIG = image_config(ImageSpec([], LAYERS))
-ENCODERS: dict[str, Callable[[bytes], bytes]] = {
-    "plain": bytes,
-    "gzip": lambda layer: gzip.compress(layer, mtime=0),
-    "zstd": zstandard.compress,
-    "xz": lzma.compress,
-}
-OCI = "application/vnd.oci.image"
-
-
-def encode(formats: Sequence[str]) -> list[bytes]:
-    return [
-        ENCODERS[layer_format](layer) for layer_format, layer in zip(formats, LAYERS, strict=True)
-    ]
-
-
-def member_name(digest: str) -> str:
-    return f"blobs/{digest.replace(':', '/')}"
-
-
-def pack(documents: dict[str, Any], blobs: Sequence[bytes]) -> bytes:
-    files = [ImageFile(name, json.dumps(value).encode()) for name, value in documents.items()]
-    return make_layer([*files, *(ImageFile(member_name(digest_of(blob)), blob) for blob in blobs)])
-
-
-def docker_archive(formats: Sequence[str]) -> bytes:
-    config, *layers = (member_name(digest_of(blob)) for blob in (CONFIG, *encode(formats)))
-    item = {"Config": config, "RepoTags": ["app:1"], "Layers": layers}
-    return pack({"manifest.json": [item]}, [CONFIG, *encode(formats)])
-
-
-def oci_archive(formats: Sequence[str]) -> tuple[bytes, str]:
-    """Return an OCI layout and the digest of its manifest, which the store keeps as for a pull."""
-
-    def describe(kind: str, blob: bytes) -> dict[str, Any]:
-        return {"mediaType": f"{OCI}.{kind}", "digest": digest_of(blob), "size": len(blob)}
-
-    layers = [
-        describe(f"layer.v1.tar+{layer_format}".removesuffix("+plain"), blob)
-        for layer_format, blob in zip(formats, encode(formats), strict=True)
-    ]
-    config = describe("config.v1+json", CONFIG)
-    manifest = json.dumps({"schemaVersion": 2, "config": config, "layers": layers}).encode()
-    entry = describe("manifest.v1+json", manifest)
-    entry["annotations"] = {"io.containerd.image.name": "app:1"}
-    index = {"schemaVersion": 2, "manifests": [entry]}
-    return pack({"index.json": index}, [CONFIG, manifest, *encode(formats)]), digest_of(manifest)
 
 
 async def save_app(images: ImageStoreHarness) -> tuple[bytes, dict[str, bytes]]:

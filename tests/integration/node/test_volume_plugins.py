@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.integration.node.compose_project import BINARY, Project
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.test_compose import BINARY, Project
 from tests.support.go_plugins import run_legacy_plugin
 from tests.support.rclone import needs_rclone, run_rclone
 from tests.support.waiting import wait_until

@@ -20,7 +20,7 @@ from skep.api.errors import NoSpaceLeft, Unavailable
 from skep.api.types import volume_steps as steps
 from skep.process.times import SECOND_NS, to_api_time
 from tests.integration.node.file_trees import describe_tree
-from tests.integration.node.test_volume_copy import moves, settle_at_once
+from tests.integration.node.volume_moves import moves, settle_at_once
 
 __all__ = ["moves", "settle_at_once"]
 

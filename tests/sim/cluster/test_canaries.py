@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.test_services import update
+from tests.sim.cluster.services import update
 
 WEB = {
     "Name": "web",

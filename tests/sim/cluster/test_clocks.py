@@ -10,29 +10,18 @@ from manager.server.tls_identity import StoreNodeLookup
 from skep.api.types.stacks import DeployState
 from skep.pki.certificates import load_certificate
 from tests.sim.cluster import faults
+from tests.sim.cluster.clocks import (
+    DAY_S,
+    SLOW_RAFT,
+    create_cron_job,
+    get_store,
+    has_offset,
+    set_clocks,
+)
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.shop import MIGRATION
 from tests.sim.cluster.world import wait_until
-
-DAY_S = 86_400
-SLOW_RAFT = {"Raft": {"ElectionTick": 25, "HeartbeatTick": 5}}
-
-
-def get_store(cluster):
-    return cluster.leader.manager.components.store
-
-
-def has_offset(cluster, offset_s):
-    """Return whether the cluster time is this far from the true time."""
-    if cluster.leader is None:
-        return False
-    return abs((get_store(cluster).now_ns() - cluster.world.now_ns()) / 1e9 - offset_s) < 1
-
-
-def set_clocks(machines, offset_s):
-    for machine in machines:
-        machine.clock_offset_s = offset_s
 
 
 def get_chain(machine):
@@ -58,18 +47,6 @@ async def start_migration(cluster, duration_s):
 async def assert_deployed(cluster, shop):
     await wait_converged(cluster, shop)
     assert (await shop.read_revision())[1] is DeployState.DEPLOYED
-
-
-async def create_cron_job(cluster, schedule):
-    """Create a scheduled job; return a function that counts its runs."""
-    spec = {
-        "Name": "report",
-        "Labels": {"skep.schedule": schedule, "skep.schedule.overlap": "replace"},
-        "Mode": {"ReplicatedJob": {}},
-        "TaskTemplate": {"ContainerSpec": {"Image": "report:1"}},
-    }
-    job_id = (await cluster.request("POST", "/services/create", spec))["ID"]
-    return lambda: get_store(cluster).view().services.get(job_id).job.iteration
 
 
 @pytest.mark.slow_cases

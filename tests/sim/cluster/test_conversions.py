@@ -1,49 +1,25 @@
 """A database on its way from one server to a group and back, as the client expands its file."""
 
 import asyncio
-import io
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, StackDefaults, StackSettings
-from skep.client.compose.load import load_stack
+from skep.api.types.stacks import DeployState
 from skep.process.times import SECOND_NS
 from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.replication import get_slot
+from tests.sim.cluster.scenarios import SINGLE, build_request
 from tests.sim.cluster.world import wait_until
 
 DATABASE = "shop_db"
-_FILE = b"""
-name: shop
-services:
-  db:
-    image: postgres:17
-    environment: ["${BEHAVIOR:-A=1}"]
-    volumes: ["rows:/var/lib/postgresql/data"]
-    x-skep: {database: postgres, failover: "${FAILOVER:-true}"}
-    deploy: {labels: ["${LABEL:-a=1}"]}
-  web:
-    image: ${WEB:-web:1}
-    depends_on: {db: {condition: service_healthy}}
-volumes:
-  rows:
-"""
-SINGLE = {"FAILOVER": "false"}
 single_servers = pytest.mark.parametrize(
     "single", [SINGLE, SINGLE | {"LABEL": "skep.stateful=true"}]
 )
 three_nodes = simulated(managers=1, workers=2)
-
-
-def build_request(variables):
-    settings = StackSettings(Defaults=StackDefaults.V0_5, IsNew=True)
-    options = {"cwd": Path("/"), "stdin": io.BytesIO(_FILE), "fetch_settings": lambda _: settings}
-    return {"Spec": load_stack(["-"], None, variables, **options).spec}
 
 
 async def plan(cluster, **variables):

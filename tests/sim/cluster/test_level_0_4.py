@@ -5,11 +5,12 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import faults
+from tests.sim.cluster.clocks import create_cron_job, get_store
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.disk_rules import NOTICE_S
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.test_clocks import create_cron_job, get_store
-from tests.sim.cluster.test_readiness import (
+from tests.sim.cluster.scenarios import set_level
+from tests.sim.cluster.services import (
     DATABASE,
     LOOPBACK,
     PUBLISHED,
@@ -20,10 +21,6 @@ from tests.sim.cluster.test_readiness import (
 from tests.sim.cluster.world import wait_until
 
 OLD = {"defaults": "0.4.0"}
-
-
-async def set_level(cluster, level="0.4.0"):
-    await cluster.request("POST", "/cluster/compatibility", {"Level": level})
 
 
 async def read_status(cluster):

@@ -10,7 +10,7 @@ from skep.api.compatibility import CompatibilityLevel
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.previews import PREVIEW, build_request
-from tests.sim.cluster.test_readiness import DATABASE, build_service, deploy, is_served
+from tests.sim.cluster.services import DATABASE, build_service, deploy, is_served
 
 REFUSAL = "409 .*{}.* need a newer version of Skep on all managers"
 

@@ -6,7 +6,7 @@ from collections import deque
 
 import pytest
 
-from tests.sim.cluster.test_previews import observe, small
+from tests.sim.cluster.scenarios import observe, small
 
 PREFIX = "blog-expired-"
 # Each has a fixed limit, or is replaced by the next change.

@@ -7,29 +7,23 @@ import pytest
 from manager.previews.core.countdown import renew_previews
 from manager.state.core.tables import TABLES
 from manager.state.queries.previews import find_preview
+from tests.sim.cluster.clocks import DAY_S, SLOW_RAFT, get_store, has_offset, set_clocks
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.engine import CRASHING
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.oracle import Oracle
 from tests.sim.cluster.previews import (
     EXTERNAL,
     NEIGHBOUR,
     PREVIEW,
-    Previews,
     build_mount,
     build_request,
     build_service,
 )
-from tests.sim.cluster.test_clocks import DAY_S, SLOW_RAFT, get_store, has_offset, set_clocks
+from tests.sim.cluster.scenarios import observe, small
 from tests.sim.cluster.world import wait_until
 from tests.stateful.data.steps import Files
 
 APP, DATA = f"{PREVIEW}_app", f"{PREVIEW}_data"
-small = simulated(managers=1, workers=1, spec=SLOW_RAFT)
-
-
-def observe(cluster):
-    return Previews(cluster, Oracle(cluster))
 
 
 def list_traces(cluster):

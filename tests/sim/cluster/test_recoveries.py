@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
+from tests.sim.cluster.clocks import has_offset, set_clocks
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.ledger import LEDGER, LOG, Ledger
 from tests.sim.cluster.oracle import Oracle
-from tests.sim.cluster.test_clocks import has_offset, set_clocks
 from tests.sim.cluster.world import wait_until
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.replication import LAG_BYTES, build_group, get_slot
-from tests.sim.cluster.test_readiness import deploy
+from tests.sim.cluster.services import deploy
 
 
 async def create_group(cluster, **fields):

@@ -6,8 +6,8 @@ import pytest
 
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.test_level_0_4 import set_level
-from tests.sim.cluster.test_readiness import deploy, is_served, without_outage
+from tests.sim.cluster.scenarios import set_level
+from tests.sim.cluster.services import deploy, is_served, without_outage
 
 GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "100"}

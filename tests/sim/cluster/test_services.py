@@ -9,34 +9,11 @@ from skep.api.types.tasks import TaskState
 from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING, MISSING
 from tests.sim.cluster.harness import install_shop, simulated
+from tests.sim.cluster.services import create, read_update_state, update
 from tests.sim.cluster.shop import DATABASE
 from tests.sim.cluster.world import wait_until
 
 SECOND_NS = 10**9
-
-
-async def create(cluster, name, replicas, image="app:1", update=None, **template):
-    spec = {
-        "Name": name,
-        "Mode": {"Replicated": {"Replicas": replicas}},
-        "TaskTemplate": {"ContainerSpec": {"Image": image}, **template},
-        "UpdateConfig": update,
-    }
-    await cluster.request("POST", "/services/create", spec)
-    await asyncio.sleep(5)
-
-
-async def update(cluster, name, image=None, **fields):
-    service = await cluster.request("GET", f"/services/{name}")
-    spec = service["Spec"] | fields
-    if image:
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = image
-    target = f"/services/{name}/update?version={service['Version']['Index']}"
-    await cluster.request("POST", target, spec)
-
-
-async def read_update_state(cluster, name):
-    return (await cluster.request("GET", f"/services/{name}"))["UpdateStatus"]["State"]
 
 
 def list_images(cluster, name):

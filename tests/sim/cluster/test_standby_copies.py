@@ -6,11 +6,11 @@ import pytest
 
 from manager.data.backups.core.records import record_success
 from manager.state.objects.backup import GoodBackup
+from tests.sim.cluster.clocks import get_store
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.gallery import GALLERY, PHOTOS, SHARED, STANDBY, TAKEOVER, Gallery
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.oracle import Oracle
-from tests.sim.cluster.test_clocks import get_store
 from tests.sim.cluster.world import wait_until
 
 pytestmark = pytest.mark.slow

@@ -24,7 +24,7 @@ from tests.integration.node.builder.fileops_harness import (
     read_files,
     write_files,
 )
-from tests.integration.node.test_images_unpack import entry, make_tar
+from tests.integration.node.layers import entry, make_tar
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

@@ -23,7 +23,7 @@ from tests.integration.node.builder.servers import (
     run_git_daemon,
     serve_file,
 )
-from tests.integration.node.test_images_unpack import entry, make_tar
+from tests.integration.node.layers import entry, make_tar
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

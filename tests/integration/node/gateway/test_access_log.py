@@ -10,27 +10,11 @@ from contextlib import suppress
 import pytest
 from aiohttp import ClientError
 
-from engine.gateway.access_log.reader import read_page
 from engine.gateway.core.reasons import REASONS
-from skep.api.gateway_logs import GatewayLogFilter, PageRequest
 from skep.api.types.gateway import HostRule, TaskProtocol
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, raw_request
+from tests.integration.node.gateway.observations import read_entries, wait_for_entries
 from tests.support.waiting import until
-
-
-def read_entries(harness):
-    entries, request = [], PageRequest()
-    while True:
-        page = read_page(harness.log_directory, request, GatewayLogFilter())
-        entries += page.Entries
-        if page.Start == page.End:
-            return entries
-        request = PageRequest(start=tuple(page.Start))
-
-
-async def wait_for_entries(harness, count):
-    await until(lambda: len(read_entries(harness)) >= count)
-    return read_entries(harness)
 
 
 async def send(data, port=80):

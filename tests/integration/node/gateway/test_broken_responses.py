@@ -12,8 +12,7 @@ from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.haproxy.proxy import HaProxy
 from skep.api.types.gateway import Side, Split, TaskProtocol
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, raw_request
-from tests.integration.node.gateway.test_access_log import wait_for_entries
-from tests.integration.node.gateway.test_traffic import Totals
+from tests.integration.node.gateway.observations import Totals, wait_for_entries
 from tests.support.waiting import until
 
 HALF = "Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n"

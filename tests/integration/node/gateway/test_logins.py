@@ -9,14 +9,8 @@ from aiohttp import ClientSession, TCPConnector
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.core.reasons import REASONS
 from skep.api.types.http_options import HttpOptions, PasswordFile
-from tests.integration.node.gateway.test_access_log import wait_for_entries
-from tests.integration.node.gateway.test_options import (
-    PROTECTED,
-    SLOW_HASH,
-    list_paths,
-    login,
-    send_raw,
-)
+from tests.integration.node.gateway.logins import PROTECTED, SLOW_HASH, list_paths, login, send_raw
+from tests.integration.node.gateway.observations import wait_for_entries
 
 COST_10_HASH = "$2y$10$hlk/CXiEGbiG9uyZQPf/S.NM3zxYjg6.7nArA4Ko.zrCbJI.x35wW"
 SLOW = HttpOptions(passwords=PasswordFile(hashes=(("slow", COST_10_HASH), ("slower", SLOW_HASH))))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from base64 import b64encode
 
 import pytest
 from aiohttp import ClientSession, TCPConnector
@@ -25,35 +24,22 @@ from skep.api.types.http_options import (
 from tests.integration.node.gateway.departures import NOTICED_PROTOCOLS, wait_for_response
 from tests.integration.node.gateway.harness import GATEWAY, raw_request, steady_load
 from tests.integration.node.gateway.http2 import Http2Client
-from tests.integration.node.gateway.test_access_log import wait_for_entries
+from tests.integration.node.gateway.logins import (
+    ACCOUNTS,
+    PASSWORDS,
+    PROTECTED,
+    SLOW_HASH,
+    list_paths,
+    login,
+    send_raw,
+)
+from tests.integration.node.gateway.observations import wait_for_entries
 from tests.integration.node.gateway.tls import new_certificate, without_verification
 from tests.support.waiting import until
 
 SHOP = (HostRule(name="shop.test"),)
-# Each user's password, and its hash from htpasswd or, for $1$, from openssl.
-ACCOUNTS = {
-    "apr1": ("secret", "$apr1$ElKyUdq1$E9K7GujjJ5eBIj6qcXZ9Q/"),
-    "bcrypt": ("secret", "$2y$05$bqgMYJIdXMijJwKgogcJ2OdBmRrX52EZUnTJRjjdGP8F3bVnLi.fe"),
-    "sha": ("secret", "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="),
-    "md5": ("secret", "$1$lUWoBWMf$v4CMliiXTQNFx3jwu7sw31"),
-    "zoë": ("pä:ß %$'", "$2y$04$46788pXoCxDdgMs8nJ71seIZVsiGidUtKybkQj12AUHjtO1Kpb7pW"),
-    "long-apr1": ("long " * 20, "$apr1$ISu2BmZ8$Us3vYzt8sA4DnDITJVKiH0"),
-    "long-bcrypt": ("long " * 20, "$2y$04$4cFG3g/xV4Cfe4anWD0iE.hJ2HgapjP2ItY5VTslBBVRksjm6P5OK"),
-}
-SLOW_HASH = "$2y$12$Mpm3DUjaqwf0npaAtSWjR.E1cXDkWVZ/OrQldmkM0uaPYLFLoRW3a"  # cost 12
 OTHER_HASH = "$apr1$7z/SSwqD$5n.IZOXI4j0g1chy4zcvo."
-PASSWORDS = PasswordFile(id="1", hashes=tuple((name, a[1]) for name, a in ACCOUNTS.items()))
-PROTECTED = HttpOptions(passwords=PASSWORDS)
 PAGE = MaintenancePage(body=b"back soon", content_type="text/html", retry_after_s=120)
-
-
-def login(user="apr1", password="secret"):
-    return {"Authorization": "Basic " + b64encode(f"{user}:{password}".encode()).decode()}
-
-
-def list_paths(harness):
-    """Return the paths that tasks have received, without the gateway's own probes."""
-    return [path for _, method, path in harness.received if method != "OPTIONS"]
 
 
 async def get_status(harness, source, *forwarded_for, path="/"):
@@ -63,18 +49,6 @@ async def get_status(harness, source, *forwarded_for, path="/"):
         headers = [("Host", "shop.test"), *(("X-Forwarded-For", line) for line in forwarded_for)]
         async with client.get(f"http://{host}{path}", headers=headers) as response:
             return response.status
-
-
-async def send_raw(harness, data, *, port=0, then_leave=False):
-    """Send bytes, by default to the route's port; return the response's status, if there is one."""
-    port = port or harness.proxy.get_route_port("web")
-    reader, writer = await asyncio.open_connection(GATEWAY, port)
-    writer.write(data)
-    if then_leave:
-        writer.write_eof()
-    line = await reader.readline()
-    writer.close()
-    return int(line.split()[1]) if line else None
 
 
 async def test_every_hash_of_htpasswd_admits_only_its_password(harness):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections import defaultdict
 
 import pytest
 from aiohttp import ClientError
@@ -13,26 +12,8 @@ from aiohttp import ClientError
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from skep.api.types.gateway import HostRule, RequestCount, Split
 from tests.integration.node.gateway.harness import GATEWAY, raw_request, steady_load
+from tests.integration.node.gateway.observations import Totals
 from tests.support.waiting import until
-
-
-class Totals(defaultdict):
-    """The sums of a proxy's reports, by service and task."""
-
-    def __init__(self, harness):
-        super().__init__(RequestCount)
-        self.harness = harness
-
-    async def take(self):
-        for row in await self.harness.proxy.take_traffic():
-            self[row.service_id, row.task_id] += row.count
-        return {key: (count.requests, count.errors) for key, count in self.items()}
-
-    async def wait_for(self, expected):
-        async def has_arrived():
-            return await self.take() == expected
-
-        await until(has_arrived)
 
 
 async def test_each_request_is_reported_once_with_its_task_status_and_latency(harness):

@@ -16,7 +16,7 @@ from skep.api.audit.files import SeriesWriter, list_series
 from skep.api.types.containers import LogConfig
 from skep.process.clock import SystemClock
 from skep.process.tasks import race
-from tests.integration.node.test_log_delivery import SyslogServer
+from tests.integration.node.syslog_server import SyslogServer
 from tests.support.waiting import until
 
 

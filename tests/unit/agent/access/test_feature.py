@@ -23,8 +23,8 @@ from tests.fakes.link import fake_link
 from tests.fakes.node import Machine
 from tests.fakes.records import FakeRecords
 from tests.support.waiting import run_ready_tasks, until
-from tests.unit.agent.access.test_replica import start, update
-from tests.unit.engine.containers.test_restore import boot_daemon
+from tests.unit.agent.access.harness import start, update
+from tests.unit.engine.containers.lifecycle import boot_daemon
 
 GRANT = ImageGrant(Repository="docker.io/library/web", Digest="sha256:" + "1" * 64, Owner="shop")
 CONTAINER = TaskContainer("shop_web", ContainerCreateRequest(Image="busybox"), owner="shop")

@@ -1,33 +1,21 @@
 """A node's copy of the access policy."""
 
-import msgspec
 import pytest
 
-from agent.access.replica import AccessReplica, AccessSync
+from agent.access.replica import AccessSync
 from agent.link.link import StreamClosed
 from manager.access.rpc import split_access_update
 from protos import calls
-from skep.api.access.documents import AccessUpdate
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 from tests.fakes.access_source import build_policy
 from tests.fakes.link import fake_link
 from tests.fakes.records import FakeRecords
+from tests.unit.agent.access.harness import start, update
 
 POLICY = build_policy("ann viewer shop")
 ANN = User(ID="u1", Name="ann")
 TOKEN = Credential(ID="c1", Kind=CredentialKind.TOKEN, UserID="u1", Created=0, Expires=9)
 ALL = {"policy": POLICY, "user/u1": ANN, "credential/c1": TOKEN, "excluded-scopes": ["blog"]}
-
-
-def update(values, *, is_complete=False):
-    documents = {k: b"" if v is None else msgspec.json.encode(v) for k, v in values.items()}
-    return AccessUpdate(1, is_complete, documents)
-
-
-async def start(records):
-    replica = AccessReplica()
-    await replica.load(records)
-    return replica
 
 
 async def test_restarted_node_has_the_policy_and_the_credentials():

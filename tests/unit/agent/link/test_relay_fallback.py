@@ -11,7 +11,7 @@ from agent.link.messages import LeaderRedirect, SessionMessage, SessionRequest
 from skep.api.errors import Unavailable, Unsupported
 from tests.fakes.dispatchers import FakeManager, session_message
 from tests.fakes.relays import RELAYED, FakeRelays
-from tests.unit.agent.link.test_session import BOTH, ONE, TWO, SessionHarness
+from tests.unit.agent.link.harness import BOTH, ONE, TWO, SessionHarness
 
 
 class Follower(FakeManager):

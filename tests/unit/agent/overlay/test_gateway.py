@@ -5,7 +5,7 @@ import asyncio
 from skep.api.errors import Unavailable, Unsupported
 from skep.api.types.gateway import GatewayReport
 from tests.support.waiting import step_until
-from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
+from tests.unit.agent.overlay.harness import OverlayHarness, full_update
 
 
 async def pass_time(harness, seconds):

@@ -18,7 +18,7 @@ from skep.api.types.node_health import BrokenPath, PathFault
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.wireguard_device import FakeWireGuardDevice
-from tests.unit.engine.overlay.test_update import COMPLETE_UPDATE, VNIS, ingress_network
+from tests.unit.engine.overlay.harness import COMPLETE_UPDATE, VNIS, ingress_network
 
 ADDRESS = "192.0.2.1"
 MTU_OPTION = "com.docker.network.driver.mtu"

@@ -28,7 +28,7 @@ from skep.api.types.overlay import (
 from skep.process.tasks import cancel
 from tests.fakes.link import start_loops
 from tests.support.waiting import step_until
-from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
+from tests.unit.agent.overlay.harness import OverlayHarness, full_update
 
 CERTIFICATE = HostCertificate(names=("shop.test",), pem=b"the private key")
 WEB = OverlayService(

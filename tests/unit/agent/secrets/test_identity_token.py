@@ -12,8 +12,8 @@ from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.support.waiting import step_until
-from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
-from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
+from tests.unit.agent.secrets.harness import advance_until, restart_daemon
+from tests.unit.agent.tasks.harness import TASK, WorkerHarness
 
 LABELLED = replace(
     TASK,

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from agent.executor.core.assignments import AssignmentsMessage
-from agent.secrets.reloader import SETTLE_S
 from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
@@ -16,7 +14,8 @@ from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
 from tests.support.waiting import step_until
-from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
+from tests.unit.agent.secrets.harness import advance_until, restart_daemon
+from tests.unit.agent.tasks.harness import TASK, WorkerHarness
 
 SIGNAL = {CHANGE_MODE.name: "signal"}
 
@@ -44,14 +43,6 @@ def assign(
     harness.manager.assignment_messages.put_nowait(message)
 
 
-async def advance_until(harness: WorkerHarness, condition: Callable[[], object]) -> None:
-    def holds() -> bool:
-        harness.clock.advance(SETTLE_S)
-        return bool(condition())
-
-    await step_until(holds, "the condition")
-
-
 def get_report(harness: WorkerHarness) -> ReloadStatus | None:
     return harness.manager.reports[-1]["t"].Reload if harness.manager.reports else None
 
@@ -68,14 +59,6 @@ def get_content(harness: WorkerHarness) -> bytes:
 async def start(harness: WorkerHarness, labels: dict[str, str] = SIGNAL) -> TaskStatus:
     assign(harness, 0, b"one", labels)
     return await harness.reported(TaskState.RUNNING)
-
-
-def restart_daemon(harness: WorkerHarness) -> WorkerHarness:
-    """Return a new worker that has the old one's containers, files and records."""
-    restarted = WorkerHarness(harness.records)
-    vars(restarted.executor).update(vars(harness.executor))
-    vars(restarted.files).update(vars(harness.files))
-    return restarted
 
 
 async def test_reload_switches_signals_and_keeps_the_container() -> None:

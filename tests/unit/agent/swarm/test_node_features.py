@@ -19,8 +19,8 @@ from skep.api.types.tasks import TaskState
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.dispatchers import FakeManager, session_message
 from tests.support.waiting import run_ready_tasks, step_until
-from tests.unit.agent.swarm.test_node import MANAGER, MEMBER, NodeHarness
-from tests.unit.agent.tasks.test_worker import TASK
+from tests.unit.agent.swarm.node_harness import MANAGER, MEMBER, NodeHarness
+from tests.unit.agent.tasks.harness import TASK
 
 
 def create_manager_node(change_hooks=list) -> NodeHarness:

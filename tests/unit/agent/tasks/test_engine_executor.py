@@ -20,7 +20,7 @@ from tests.fakes.node import Machine
 from tests.fakes.plugins import FakePlugins
 from tests.fakes.volume_plugin import FakeVolumePlugin
 from tests.support.waiting import run_ready_tasks, until
-from tests.unit.engine.containers.test_restore import boot_daemon
+from tests.unit.engine.containers.lifecycle import boot_daemon
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.labels.table.privileges import HOST_PRIVILEGED, SOCKET_ROLE
 from skep.api.types.tasks import TaskState
 from tests.support.waiting import step_until
-from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
+from tests.unit.agent.tasks.harness import NAME, TASK, WorkerHarness
 
 WITH_SOCKET = replace(TASK, ServiceLabels={SOCKET_ROLE.name: "viewer"}, Owner="shop")
 PRINCIPAL = Principal(PrincipalKind.SERVICE, "web", role="viewer", scope="stack:shop")

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from engine.containers.create import create
 from engine.containers.start import start
+from engine.settings import Settings
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
-from tests.fakes.node import Daemon
+from tests.fakes.node import Daemon, Machine
 from tests.support.waiting import run_ready_tasks
 
 VOLUMES = HostConfig(Binds=["named:/n", "/anonymous"])
@@ -30,3 +31,10 @@ async def exit_container(daemon: Daemon, container_id: str, code: int = 0) -> No
     """Make the container's process exit, and let the daemon handle the exit."""
     daemon.monitor.end(container_id, code)
     await run_ready_tasks()
+
+
+async def boot_daemon(machine: Machine, settings: Settings | None = None) -> Daemon:
+    """Start a daemon, which restores the machine's containers."""
+    daemon = Daemon(machine, settings)
+    await daemon.boot()
+    return daemon

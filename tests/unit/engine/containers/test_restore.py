@@ -16,14 +16,7 @@ from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine
 from tests.support.waiting import run_ready_tasks
-from tests.unit.engine.containers.lifecycle import exit_container, run_container
-
-
-async def boot_daemon(machine: Machine, settings: Settings | None = None) -> Daemon:
-    """Start a daemon, which restores the machine's containers."""
-    daemon = Daemon(machine, settings)
-    await daemon.boot()
-    return daemon
+from tests.unit.engine.containers.lifecycle import boot_daemon, exit_container, run_container
 
 
 async def test_a_running_container_is_adopted() -> None:

@@ -2,54 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from typing import cast
 
-import pytest
-
-from engine.networks.open_sandbox import open_sandbox
 from engine.networks.ports.flows import FlowKind
-from engine.networks.sandbox import SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published_targets
-from engine.overlay.networks import put_overlay, set_members, set_services
-from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from engine.overlay.networks import set_members, set_services
 from skep.api.types.overlay import Member, OverlayService
-from tests.fakes.cluster import SHOP
-from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import FakeFlows
+from tests.unit.engine.overlay.harness import BOX, env
+
+__all__ = ["env"]
 
 HOST = "/proc/thread-self/ns/net"
-BOX = "/run/netns/box"
-
-
-@pytest.fixture
-async def env() -> AsyncIterator[OverlayEnv]:
-    """Yield the env of a daemon with the container box on an overlay network of two tasks."""
-    daemon = Daemon(Machine())
-    await daemon.boot()
-    overlay = daemon.overlay
-    await put_overlay(overlay, SHOP)
-    overlay.state.preallocated_ids.add("box")
-    settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
-    await open_sandbox(
-        overlay.networks,
-        SandboxRequest(
-            container_id="box",
-            container_name="box",
-            hostname="box",
-            endpoints={"shop_net": settings},
-        ),
-    )
-    tasks = {
-        name: Member(
-            id=name, names=(name,), addresses=(address,), node_id="n2", node_address="192.0.2.2"
-        )
-        for name, address in (("t1", "10.0.7.3"), ("t2", "10.0.7.4"))
-    }
-    await set_members(overlay, "shop", tasks, replace_all=True)
-    yield overlay
-    await daemon.kill()
 
 
 async def set_service_targets(env: OverlayEnv, *names: str) -> None:

@@ -8,7 +8,7 @@ from engine.overlay.flows import GRACE_PERIOD_TICKS, reset_zero_weight_connectio
 from engine.overlay.networks import set_services, set_targets
 from skep.api.types.gateway import HttpRoute, Split
 from skep.api.types.overlay import OverlayService, TargetsChange
-from tests.unit.engine.overlay.test_flows import BOX, env
+from tests.unit.engine.overlay.harness import BOX, env
 
 __all__ = ["env"]
 

@@ -13,48 +13,9 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.record import InvalidOverlayNetwork, build_overlay_record
 from engine.overlay.state import NetworkState
 from engine.overlay.update import apply_update
-from skep.api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    ClusterNetwork,
-    IPAMOptions,
-    NetworkSpec,
-    PortConfig,
-)
-from skep.api.types.objects import Driver
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
+from skep.api.types.overlay import NetworkUpdate, TargetsChange
 from tests.fakes.node import Daemon, Machine
-
-VNIS = "com.docker.network.driver.overlay.vxlanid_list"
-
-
-def ingress_network(**options: str) -> ClusterNetwork:
-    """Return the ingress network as the managers describe it."""
-    return ClusterNetwork(
-        ID="mesh",
-        Spec=NetworkSpec(Name="ingress", Ingress=True),
-        DriverState=Driver(Name="overlay", Options=options),
-        IPAMOptions=IPAMOptions(Configs=[ClusterIPAMConfig(Subnet="10.0.0.0/24")]),
-    )
-
-
-def member(name: str, node: str, address: str) -> Member:
-    """Return a member on a node."""
-    return Member(id=name, addresses=(address,), node_id=node, node_address=f"192.0.2.{node[1:]}")
-
-
-WEB = OverlayService(
-    id="s", names=("web",), targets={"t1": 1}, ports=(PortConfig(PublishedPort=80, TargetPort=8),)
-)
-COMPLETE_UPDATE = NetworkUpdate(
-    network_id="mesh",
-    network=ingress_network(),
-    members=(
-        member("n1", "n1", "10.0.0.2"),
-        member("t1", "n2", "10.0.0.3"),
-        member("t2", "n3", "10.0.0.4"),
-    ),
-    services=(WEB,),
-)
+from tests.unit.engine.overlay.harness import COMPLETE_UPDATE, VNIS, WEB, ingress_network
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from engine.paths.saved_primaries import load_primaries
 from skep.api.types.overlay import OverlayGroup
 from skep.api.types.replication import MemberRole
 from tests.fakes.gateway import FakeTables
-from tests.unit.engine.gateway.test_gateway import WEB, Node, member, network
-from tests.unit.engine.paths.test_withdraw import PORTS, read_published, read_slots
+from tests.unit.engine.gateway.harness import WEB, Node, member, network
+from tests.unit.engine.paths.harness import PORTS, read_published, read_slots
 
 SERVICE = replace(WEB, targets={"t1": 1, "t2": 1}, group=OverlayGroup(("t1", "t2"), "t1"))
 NETWORKS = network(0, replace(SERVICE, addresses=(), ports=PORTS, http=None)), network(1, SERVICE)

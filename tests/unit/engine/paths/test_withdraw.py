@@ -14,14 +14,13 @@ from engine.overlay.flows import (
 )
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
-from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import NetworkUpdate, OverlayService, TargetsChange, canary_side_id
 from tests.fakes.gateway import FakeTables
-from tests.unit.engine.gateway.test_gateway import WEB, Node, member, network
+from tests.unit.engine.gateway.harness import WEB, Node, member, network
+from tests.unit.engine.paths.harness import PORTS, read_published, read_slots
 
 NODE_2 = PathKey("192.0.2.2", is_encrypted=False)
 SERVICE = replace(WEB, targets={"t1": 1, "t3": 1})
-PORTS = (PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=81),)
 
 
 @pytest.fixture
@@ -55,21 +54,12 @@ async def withdraw(node: Node, *paths: PathKey) -> None:
     await TargetWithdrawal(node.env).apply(paths)
 
 
-async def read_slots(node: Node) -> list[str]:
-    elements = await node.in_client("skep-vip")
-    return sorted(element.split()[-1] for element in elements if element.startswith("slots4"))
-
-
 async def read_targets(node: Node) -> set[str]:
     """Return the targets' addresses, on which the virtual address, DNS and the gateway agree."""
     entries = node.env.state.find("net1").dns_entries["web"].values()
     in_dns = {entry.ipv4 for entry in entries if "tasks.web" in entry.names}
     assert in_dns == set(await read_slots(node)) == {*node.proxy.routes["web/net1"].tasks.values()}
     return in_dns
-
-
-def read_published(node: Node) -> set[str]:
-    return node.env.state.sandbox_mesh.targets(("tcp", 8080))
 
 
 async def test_targets_leave_all_load_balancing_and_return(node) -> None:

@@ -15,7 +15,7 @@ from skep.api.access.documents import AccessUpdate
 from skep.api.types.access import AccessPolicy, AccessScope, User
 from skep.api.types.providers import Provider
 from skep.process.tasks import cancel
-from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL, session_harness
+from tests.unit.manager.dispatcher.harness import ARRIVAL, session_harness
 
 POLICY = AccessPolicy(Scopes=[AccessScope(Name="gpu", Nodes=["node.labels.gpu==yes"])])
 

@@ -13,24 +13,12 @@ from msgspec.structs import replace
 
 from manager.access.core.audit_states import describe_writes
 from manager.state.core.tables import NODES
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
+from tests.unit.manager.access.samples import BLOG, POLICY, build_service
 
 SECRET = "hunter2"
 DATA = base64.b64encode(SECRET.encode()).decode()
-BLOG = AccessScope(Name="blog", Nodes=["node.labels.team == blog"])
-POLICY = AccessPolicy(
-    Scopes=[AccessScope(Name="shop", Ports=["8000-8099"]), BLOG],
-    Grants=[
-        Grant(User="unix:ann", Role="admin", Scope="*"),
-        Grant(
-            User="unix:alice", Role="deployer", Scope="shop", Entitlements=[Entitlement.HOST_PATHS]
-        ),
-        Grant(User="unix:bob", Role="deployer", Scope="blog"),
-    ],
-)
 
 
 class AuditedApp(ScopedApp):
@@ -48,14 +36,6 @@ class AuditedApp(ScopedApp):
         current = await self.request("ann", "GET", path)
         target = f"{path}/update?version={current['Version']['Index']}"
         return (await self.send(user, "POST", target, current["Spec"] | fields)).status
-
-
-def build_service(name: str, **container: Any) -> dict[str, Any]:
-    return {
-        "Name": name,
-        "Labels": {NAMESPACE_LABEL: name.partition("_")[0]},
-        "TaskTemplate": {"ContainerSpec": {"Image": "web:1", **container}},
-    }
 
 
 async def create_secret(app: AuditedApp) -> list[dict[str, Any]]:

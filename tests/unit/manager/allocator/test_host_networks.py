@@ -17,7 +17,7 @@ from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, worker_node
 from tests.support.waiting import until
-from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL, session_harness
+from tests.unit.manager.dispatcher.harness import ARRIVAL, session_harness
 
 NETWORKS = HostNetworks(subnets=("10.0.0.0/16",))
 

@@ -12,8 +12,8 @@ from skep.process.clock import SystemClock
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 from tests.support.waiting import until
-from tests.unit.manager.access.test_store_audited_store import POLICY, build_service
-from tests.unit.manager.data.listing.test_routes import Swarm
+from tests.unit.manager.access.samples import POLICY, build_service
+from tests.unit.manager.data.listing.world import Swarm
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import msgspec
 
 from manager.diagnostics.collect import stream_reports
 from skep.api.types.diagnostics import NodeDiagnosticsResult
-from tests.unit.manager.tunnel.test_broadcast import Stream, create_node
+from tests.unit.manager.tunnel.harness import Stream, create_node
 
 
 async def collect(create_stream, timeout_s):

@@ -32,7 +32,7 @@ from skep.api.types.tasks import UNHEALTHY
 from skep.process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.small_cluster import worker_node
-from tests.unit.manager.dispatcher.test_overlays import NodeView
+from tests.unit.manager.dispatcher.overlay_harness import NodeView
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 NODES = 40  # more than a round wakes at once

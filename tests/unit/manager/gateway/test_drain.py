@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 PORT = {"skep.http.port": "80"}
 NEVER = float("inf")

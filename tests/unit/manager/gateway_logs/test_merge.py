@@ -21,7 +21,7 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 from tests.fakes.tunnels import FakeStream
 from tests.support.waiting import until
-from tests.unit.manager.tunnel.test_broadcast import create_node
+from tests.unit.manager.tunnel.harness import create_node
 
 
 class Nodes:

@@ -12,7 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import until
-from tests.unit.manager.leader.test_run_loops import FakeTerms
+from tests.unit.manager.leader.terms import FakeTerms
 from tests.unit.manager.state.core.builders import NOW_NS, encode_entry, node
 
 

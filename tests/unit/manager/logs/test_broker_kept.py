@@ -7,7 +7,7 @@ from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions
 from skep.api.wire_version import build_version_plugins
 from tests.support.waiting import until
-from tests.unit.manager.logs.test_broker import FOLLOW, broker_harness
+from tests.unit.manager.logs.harness import FOLLOW, broker_harness
 
 KEPT = KeptLogSelector(stack="shop", is_unrestricted=True)
 

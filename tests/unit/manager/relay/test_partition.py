@@ -12,7 +12,7 @@ from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import small_cluster
-from tests.unit.manager.swarm.test_status import FakeStatusSource, _status
+from tests.unit.manager.swarm.statuses import FakeStatusSource, build_status
 
 CUT_OFF = (
     "the manager host-m2 is cut off from the leader host-m1 (10.0.0.1:2377), which host-m3 still "
@@ -37,12 +37,14 @@ CUT_OFF = (
 async def test_explanation(
     answers: dict[int, dict[str, int]], known_leader: str | None, expected: str
 ) -> None:
-    others = {f"10.0.0.{n}:2377": replace(_status(n), **changes) for n, changes in answers.items()}
+    others = {
+        f"10.0.0.{n}:2377": replace(build_status(n), **changes) for n, changes in answers.items()
+    }
     async with small_cluster(managers=3) as cluster:
         env = ManagerEnv(
             leadership=FakeLeadership(is_leader=False, leader_address=known_leader),
             members=cluster.members,
-            statuses=FakeStatusSource(others, _status(2)),
+            statuses=FakeStatusSource(others, build_status(2)),
             store=cluster.store,
             backups=AesGcmBackupCodec(),
             metrics=PrometheusMetrics(lambda: ()),

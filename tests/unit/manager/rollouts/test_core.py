@@ -24,9 +24,9 @@ from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import desired_canaries
 from skep.api.labels.table.rollouts import FULL_SET
+from tests.unit.manager.rollouts.harness import SECOND
 
 S = RolloutState
-SECOND = 10**9
 
 
 @given(share=st.integers(1, 99), canaries=st.integers(1, 40), stables=st.integers(1, 100))

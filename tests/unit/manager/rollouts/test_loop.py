@@ -2,47 +2,26 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
-from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.services.revisions import NothingToRetry, retry_rollout
 from manager.services.update import roll_back_service
-from manager.state.objects.rollout import Rollout, RolloutState
-from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import RestartPolicy, TaskState
+from manager.state.objects.rollout import RolloutState
+from skep.api.types.tasks import TaskState
 from tests.fakes.access import user
-from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.orchestrator.core.world import replicas, spec
+from tests.fakes.service_cluster import service_cluster
+from tests.unit.manager.rollouts.harness import (
+    ANALYSED,
+    images,
+    rollout,
+    rollout_spec,
+    start_rollout,
+)
 
 pytestmark = pytest.mark.usefixtures("leaders")
 S = TaskState
-NO_DELAY = RestartPolicy(Delay=0)
-
-
-def rollout_spec(image: str, number: int = 4, **labels: str) -> ServiceSpec:
-    """Return a service's spec with labels for its rollout."""
-    named = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
-    return replace(spec(replicas(number), image=image, restart=NO_DELAY), Labels=named)
-
-
-def images(cluster: ServiceCluster, service_id: str) -> Counter[str]:
-    return Counter(task.spec.ContainerSpec.Image for task in cluster.running(service_id))
-
-
-def rollout(cluster: ServiceCluster, service_id: str) -> Rollout:
-    return cluster.store.view().rollouts.require(service_id)
-
-
-async def start_rollout(cluster: ServiceCluster, **labels: str) -> str:
-    """Run the old image, then update to the new one."""
-    service_id = await cluster.create(rollout_spec("old", **labels))
-    await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-    await cluster.change(service_id, rollout_spec("new", **labels))
-    return service_id
 
 
 async def test_canary_advances_through_its_steps_beside_the_old_tasks() -> None:
@@ -173,12 +152,6 @@ async def test_scaling_in_a_canary_scales_the_stable_side() -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 8, "new": 2})
         await cluster.change(service_id, rollout_spec("new", 4, **labels))
         await cluster.settle(lambda: images(cluster, service_id)["old"] == 4)
-
-
-ANALYSED = {
-    "strategy": "canary", "steps": "25:10s,100", "bake": "10s", "interval": "1s",
-    "prometheus": "http://metrics:9090", "check.errors": 'sum(errors{task=~"$canary"}) < 2',
-}  # fmt: skip
 
 
 async def test_passing_checks_let_a_rollout_continue() -> None:

@@ -7,7 +7,7 @@ from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import RolloutState
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.rollouts.test_loop import rollout, start_rollout
+from tests.unit.manager.rollouts.harness import rollout, start_rollout
 
 
 async def test_every_state_and_step_publishes_one_event() -> None:

@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout
 from manager.services.remove import remove_service
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
@@ -17,43 +16,31 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import RolloutState
 from skep.api.errors import Conflict
 from skep.api.types.services import UpdateConfig
-from skep.api.types.tasks import Placement, RestartPolicy, TaskState
+from skep.api.types.tasks import Placement, RestartPolicy
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import replicas, spec
-from tests.unit.manager.rollouts.test_loop import (
+from tests.unit.manager.rollouts.harness import (
     ANALYSED,
+    GATED,
+    S,
+    down,
+    fail_new,
     images,
     rollout,
     rollout_spec,
+    send_command,
     start_rollout,
+    wait_for_state,
 )
 
 pytestmark = pytest.mark.usefixtures("leaders")
-S = TaskState
 R = RolloutState
-GATED = {"strategy": "canary", "steps": "25:pause,50:pause,100"}
-
-
-async def wait_for_state(cluster: ServiceCluster, service_id: str, state: RolloutState) -> None:
-    await cluster.settle(lambda: rollout(cluster, service_id).state is state)
-
-
-async def send_command(
-    cluster: ServiceCluster, service_id: str, command: RolloutCommand, step: int = 0
-) -> None:
-    await control_rollout(cluster.cluster.env, service_id, command, step=step)
 
 
 def task_ids_of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:
     tasks = cluster.running(service_id)
     return {task.id for task in tasks if task.spec.ContainerSpec.Image == image}
-
-
-def fail_new(cluster: ServiceCluster, state: TaskState = S.FAILED) -> None:
-    """Make new tasks end up in this state from now on."""
-    for agent in cluster.agents.values():
-        agent.outcome = lambda task: state if task.Spec.ContainerSpec.Image == "new" else S.RUNNING
 
 
 @pytest.mark.parametrize(
@@ -96,10 +83,6 @@ async def test_docker_service_rollback_after_completion_is_a_plain_rollback() ->
 
 def drained(node: Node) -> Node:
     return replace(node, spec=replace(node.spec, Availability="drain"))
-
-
-def down(node: Node) -> Node:
-    return replace(node, status=replace(node.status, State="down"))
 
 
 @pytest.mark.parametrize("fault", [drained, down])

@@ -27,9 +27,14 @@ from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference
 from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB
-from tests.unit.manager.rollouts.test_loop import rollout, rollout_spec
-from tests.unit.manager.rollouts.test_loop_faults import fail_new, send_command, wait_for_state
-from tests.unit.manager.secrets.core.test_label_references import add_secret
+from tests.unit.manager.rollouts.harness import (
+    fail_new,
+    rollout,
+    rollout_spec,
+    send_command,
+    wait_for_state,
+)
+from tests.unit.manager.secrets.core.samples import add_secret
 
 S = TaskState
 R = RolloutState

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import inspect_rollout
 from manager.services.revisions import retry_rollout, roll_back_to_revision
-from manager.services.update import roll_back_service, update_service
+from manager.services.update import roll_back_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
@@ -23,18 +23,17 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.test_loop import (
+from tests.unit.manager.rollouts.harness import (
     ANALYSED,
-    images,
-    rollout,
-    rollout_spec,
-    start_rollout,
-)
-from tests.unit.manager.rollouts.test_loop_faults import (
     GATED,
     down,
     fail_new,
+    images,
+    rollout,
+    rollout_spec,
     send_command,
+    start_rollout,
+    update,
     wait_for_state,
 )
 
@@ -60,11 +59,6 @@ def new_tasks(cluster: ServiceCluster, service_id: str) -> list[Task]:
 async def pass_time(cluster: ServiceCluster, seconds: float) -> None:
     end_s = cluster.clock.now_s() + seconds
     await cluster.settle(lambda: cluster.clock.now_s() > end_s)
-
-
-async def update(cluster: ServiceCluster, service_id: str, spec: ServiceSpec) -> list[str] | None:
-    version = cluster.service(service_id).meta.version_index
-    return (await update_service(cluster.cluster.env, service_id, version, spec)).Warnings
 
 
 async def test_docker_command_sees_a_full_set_only_when_the_rollout_is_complete() -> None:

@@ -19,7 +19,7 @@ from manager.state.objects.rollout import RolloutState
 from skep.api.types.overlay import OverlayService, TargetsChange
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.test_loop import images, rollout, rollout_spec
+from tests.unit.manager.rollouts.harness import images, rollout, rollout_spec
 
 REPLICAS = 60
 

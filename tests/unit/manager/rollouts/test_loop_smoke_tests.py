@@ -14,8 +14,14 @@ from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import spec
-from tests.unit.manager.rollouts.test_loop import images, rollout, start_rollout
-from tests.unit.manager.rollouts.test_loop_faults import fail_new, send_command, wait_for_state
+from tests.unit.manager.rollouts.harness import (
+    fail_new,
+    images,
+    rollout,
+    send_command,
+    start_rollout,
+    wait_for_state,
+)
 
 LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smoke"}
 

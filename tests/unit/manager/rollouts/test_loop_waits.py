@@ -6,7 +6,7 @@ from manager.monitoring.overview.core.deploys import check_update
 from manager.rollouts.operations import inspect_rollout
 from skep.api.types.tasks import Placement
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.rollouts.test_loop import images, rollout_spec
+from tests.unit.manager.rollouts.harness import images, rollout_spec
 
 
 async def test_canary_that_fits_no_node_is_a_warning_with_the_reason() -> None:

@@ -16,7 +16,7 @@ from manager.state.objects.rollout import Rollout
 from skep.api.types.rollouts import RolloutCheck
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.rollouts.test_loop import start_rollout
+from tests.unit.manager.rollouts.harness import start_rollout
 
 
 @pytest.mark.parametrize("command", ["promote", "promote-full", "resume"])

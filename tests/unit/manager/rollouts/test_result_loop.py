@@ -9,27 +9,22 @@ import pytest
 from manager.rollouts.core.history import MAX_RESULTS
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.metrics import build_rollout_gauges
-from manager.rollouts.operations import control_rollout, inspect_rollout, list_rollout_results
+from manager.rollouts.operations import control_rollout, list_rollout_results
 from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout
 from manager.services.update import roll_back_service
-from manager.state.objects.rollout import RolloutState
-from skep.api.types.rollouts import RolloutResult, RolloutStatus
+from skep.api.types.rollouts import RolloutResult
 from tests.fakes.access import user
-from tests.fakes.gateway_traffic import BROKEN, FakeGateway
+from tests.fakes.gateway_traffic import BROKEN
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts import test_loop
-from tests.unit.manager.rollouts.analysis import test_connection_loop
-from tests.unit.manager.rollouts.analysis.test_request_loop import (
+from tests.unit.manager.rollouts.analysis import connections
+from tests.unit.manager.rollouts.analysis.http_rollouts import (
     http_spec,
     start_http_rollout,
     traffic,
 )
-from tests.unit.manager.rollouts.test_loop import rollout
-
-
-def status(cluster: ServiceCluster) -> RolloutStatus:
-    return inspect_rollout(cluster.cluster.env, "web")
+from tests.unit.manager.rollouts.harness import rollout, start_rollout
+from tests.unit.manager.rollouts.results import advance_to_gate, status
 
 
 def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
@@ -37,17 +32,6 @@ def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
     return list_rollout_results(
         dataclasses.replace(cluster.cluster.env, rollout_collector=lambda: None), "web"
     )
-
-
-async def advance_to_gate(cluster: ServiceCluster, **labels: str) -> str:
-    """Bring a rollout to a gate at 25 %, and report 4000 requests."""
-    service_id = await start_http_rollout(cluster, steps="25:pause,100", **labels)
-    await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
-    gateway = FakeGateway()
-    gateway.serve(rollout(cluster, service_id), 4000)
-    cluster.reports.add("w1", gateway.report())
-    await cluster.settle(lambda: bool(status(cluster).Sides[0].Requests))
-    return service_id
 
 
 async def test_status_has_the_statistics_of_each_side_and_check() -> None:
@@ -71,10 +55,8 @@ async def test_status_has_the_statistics_of_each_side_and_check() -> None:
 
 
 async def test_status_measures_connections_without_an_http_port() -> None:
-    async with service_cluster() as cluster, test_connection_loop.traffic(cluster):
-        await test_loop.start_rollout(
-            cluster, strategy="canary", steps="25:pause,100", interval="1s"
-        )
+    async with service_cluster() as cluster, connections.traffic(cluster):
+        await start_rollout(cluster, strategy="canary", steps="25:pause,100", interval="1s")
 
         # The clients connect to each of the five tasks alike, whatever its weight.
         await cluster.settle(
@@ -145,7 +127,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
 ) -> None:
     monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 2)
     async with service_cluster() as cluster:
-        service_id = await test_loop.start_rollout(cluster, strategy="blue-green", bake="1s")
+        service_id = await start_rollout(cluster, strategy="blue-green", bake="1s")
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
         await cluster.settle(lambda: not cluster.sessions.connections.totals)

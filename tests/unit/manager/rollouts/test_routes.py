@@ -16,7 +16,7 @@ from manager.server.leader_proxy import serve_forwarded
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.manager_app import create_test_app
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.test_result_loop import advance_to_gate
+from tests.unit.manager.rollouts.results import advance_to_gate
 
 
 async def get_from_follower(

@@ -13,23 +13,9 @@ from skep.api.types.stack_builds import (
     format_built_from,
 )
 from skep.api.types.tasks import Placement
-from skep.api.wire_version import build_version_plugins
 from tests.stateful.specs import with_container
+from tests.unit.manager.stacks.built import DIGEST, set_node
 from tests.unit.manager.stacks.harness import service, stack
-
-DIGEST = f"sha256:{'a' * 64}"
-
-
-def set_node(shop, name, architecture="x86_64", availability="active", version=3):
-    def change(tx):
-        node = tx.nodes.require(name)
-        engine = replace(node.description.Engine, Plugins=build_version_plugins(version))
-        platform = Platform(architecture, "linux")
-        description = replace(node.description, Platform=platform, Engine=engine)
-        spec = replace(node.spec, Availability=availability)
-        tx.nodes.update(replace(node, description=description, spec=spec))
-
-    shop.call(shop.env.store.update(change))
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,6 @@ from manager.monitoring.overview.core.credentials import check_credentials
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.core.backup_settings import list_backup_settings, select_settings
 from manager.services.create import create_service
 from skep.api.access.principal import SYSTEM
@@ -23,53 +22,19 @@ from skep.process.times import MINUTE_NS
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.stacks.databases import (
+    FOLDER,
+    ROWS,
+    database,
+    deploy_slow_database,
+    list_keys,
+    list_states,
+    refuse_password,
+    release,
+    rotate,
+)
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
-from tests.unit.manager.stacks.test_watch import WATCHED, report_errors
-
-FOLDER = "/var/lib/postgresql/data"
-ROWS = volume("rows", FOLDER)
-FROM_FILE = ["POSTGRES_PASSWORD_FILE=/run/secrets/shop_key"]
-
-
-def database(kind="postgres", mount=ROWS, labels=None, **options):
-    labels = ({"skep.database": kind} if kind else {}) | (labels or {})
-    return app("db", mount, volume("files", "/files"), image="db", labels=labels, **options)
-
-
-def release(key, kind="postgres", labels=None, client_labels=None, **client):
-    db = with_container(database(kind, labels=labels, secrets=("shop_key",)), Env=FROM_FILE)
-    web = app("web", secrets=("shop_key",), labels=client_labels)
-    return stack(db, with_container(web, **client), key=key)
-
-
-def list_keys(shop, name):
-    tasks = [
-        t for t in live_tasks(shop.view, shop.get(name)) if t.status.State is TaskState.RUNNING
-    ]
-    secrets = (shop.view.secrets.require(t.spec.ContainerSpec.Secrets[0].SecretID) for t in tasks)
-    return [secret.spec.Data for secret in secrets]
-
-
-def rotate(shop, key):
-    return shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", key, SYSTEM))
-
-
-def list_states(shop):
-    status = inspect_rotation(shop.view, SECRET, "shop_key", shop.env.store.now_ns())
-    return [service.State for service in status.Services]
-
-
-def deploy_slow_database(shop, spec):
-    assert shop.deploy(spec) is S.DEPLOYED
-    for agent in shop.agents.values():
-        agent.start_times_s["db"] = 45
-
-
-def refuse_password(shop):
-    shop.wait(20)
-    [task] = live_tasks(shop.view, shop.get("db"))
-    shop.agents[task.node_id].containers[task.id].error = PASSWORD_REFUSED
-    shop.wait(30)
+from tests.unit.manager.stacks.releases import WATCHED, report_errors
 
 
 @pytest.mark.slow_cases

@@ -13,10 +13,9 @@ from skep.api.types.tasks import TaskState
 from tests.fakes import small_cluster
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
-from tests.unit.manager.stacks.core.test_first_starts import IMAGE, build_stack
+from tests.unit.manager.stacks.core.samples import IMAGE, build_stack
 from tests.unit.manager.stacks.harness import Shop, service, stack
-from tests.unit.manager.stacks.test_deploy_notes import NOTE
-from tests.unit.manager.stacks.test_image_volumes import release
+from tests.unit.manager.stacks.releases import NOTE, release
 
 OLD = {"Defaults": StackDefaults.V0_4}
 

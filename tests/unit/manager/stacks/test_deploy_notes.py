@@ -11,8 +11,8 @@ from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
+from tests.unit.manager.stacks.releases import NOTE
 
-NOTE = PlanNote(Kind="test", Object="service shop_web", Message="a guess", Remedy="confirm it")
 OTHER = replace(NOTE, Message="another guess")
 V1, V2 = stack(service("web")), stack(service("web", "v2"))
 

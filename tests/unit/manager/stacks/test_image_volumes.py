@@ -3,17 +3,7 @@
 import pytest
 
 from skep.api.types.stacks import StackDefaults
-from tests.unit.manager.stacks.built import built, volume
-from tests.unit.manager.stacks.harness import service, stack
-
-
-def release(number, owner="web", path="/app/static"):
-    labels = {"skep.from-image": owner} if owner else {}
-    return stack(
-        built("web", number, volume("shop_static", path, labels)),
-        built("nginx", 9, volume("shop_static", "/srv", labels)),
-        service("other"),
-    )
+from tests.unit.manager.stacks.releases import release
 
 
 def test_reader_follows_the_release_and_its_rollback(shop):

@@ -30,6 +30,7 @@ from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB, job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
+from tests.unit.manager.stacks.releases import build_tested_release
 
 S = DeployState
 KEY = ("shop_key",)
@@ -203,11 +204,6 @@ def test_deploy_does_not_wait_for_a_smoke_test_outside_of_its_rollout(shop: Shop
 
     assert shop.deploy(stack(web, smoke)) is S.DEPLOYED
     assert shop.plan(stack(web, smoke)).Changes == []
-
-
-def build_tested_release(image: str, smoke_image: str):
-    web = service("web", image, labels={**CANARY, "skep.rollout.smoke": "smoke"})
-    return stack(service("smoke", smoke_image, job(1)), web)
 
 
 def test_smoke_test_runs_only_in_a_rollout(shop: Shop) -> None:

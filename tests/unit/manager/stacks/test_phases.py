@@ -24,26 +24,10 @@ from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
+from tests.unit.manager.stacks.releases import ONE, app, needs
 
 S, P = DeployState, DeployPhase
-KEY = ("shop_key",)
 V1, V2 = ["v1", "v1"], ["v2", "v2"]
-ONE = replicas(1)
-
-
-def needs(dependencies: str) -> dict[str, str]:
-    return {"skep.depends_on": dependencies}
-
-
-def app(image: str, *, migration: str = "", db: str = "db1", key: bytes = b"1") -> StackSpec:
-    """Return the usual stack: db <- migrate <- web, worker."""
-    return stack(
-        service("db", db, ONE),
-        service("migrate", migration or image, job(1), labels=needs("db"), secrets=KEY),
-        service("web", image, labels=needs("db,migrate:complete"), secrets=KEY),
-        service("worker", image, ONE, labels=needs("migrate:complete")),
-        key=key,
-    )
 
 
 def with_services(spec: StackSpec, *services: Any) -> StackSpec:

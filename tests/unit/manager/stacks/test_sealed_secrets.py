@@ -24,7 +24,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.unit.manager.secrets.sealed.harness import SealedShop, to_file
 from tests.unit.manager.stacks.harness import BROKEN, service, stack
-from tests.unit.manager.stacks.test_phases import app
+from tests.unit.manager.stacks.releases import app
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.deploys import check_stacks
-from manager.reporting.traffic_verdicts import ERROR_RATE, SLOW_RESPONSES, TrafficProblem
+from manager.reporting.traffic_verdicts import ERROR_RATE, SLOW_RESPONSES
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
@@ -25,15 +25,14 @@ from manager.state.queries.rollouts import active_rollout
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.overview import FindingLevel
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployState, StackDefaults, StackSpec, WatchState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import job, replicas, spec
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, EXIT_1, Shop, service, stack
+from tests.unit.manager.stacks.releases import WATCHED, report_errors
 
-WATCHED = {"skep.auto-rollback": "5m"}
 ONE = replicas(1)
 
 
@@ -59,32 +58,6 @@ def list_results(shop: Shop) -> list[tuple[DeployState, WatchState | None]]:
 
 def list_findings(shop: Shop) -> list[tuple[str, str]]:
     return [(f.Level, f.Reason) for f in check_stacks(shop.view, shop.clock.now_ns())]
-
-
-def report_errors(
-    shop: Shop,
-    seconds: int,
-    *,
-    started_ns=0,
-    recovered_ns=0,
-    name="web",
-    task_id="",
-    reason=ERROR_RATE,
-) -> None:
-    """Let time pass, while the leader finds that a service's requests fail."""
-    started_ns, stored = started_ns or shop.clock.now_ns(), shop.get(name)
-    for _ in range(seconds):
-        problem = TrafficProblem(
-            reason=reason,
-            level=FindingLevel.ERROR,
-            started_ns=started_ns,
-            last_ns=shop.clock.now_ns(),
-            recovered_ns=recovered_ns,
-            message="20 % of requests fail",
-            task_id=task_id or live_tasks(shop.view, stored)[0].id,
-        )
-        shop.leader.verdicts.put(stored.id, [problem], frozenset({ERROR_RATE}))
-        shop.wait(1)
 
 
 def test_crashing_worker_rolls_the_whole_release_back(watched: Shop) -> None:

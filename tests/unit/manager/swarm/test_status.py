@@ -5,44 +5,14 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
-from manager.raft.member_status import RaftMemberStatus
 from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.swarm.status import get_cluster_status
-from skep.api.errors import Unavailable
 from skep.api.types.cluster_status import ClusterStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-
-
-def _status(number: int, commit: int = 50, applied: int = 50) -> RaftMemberStatus:
-    return RaftMemberStatus(
-        node_id=f"m{number}",
-        raft_id=number,
-        term=3,
-        leader=1,
-        commit_index=commit,
-        applied_index=applied,
-        version="1",
-        schema=1,
-    )
-
-
-class FakeStatusSource:
-    """Statuses by address; other addresses are unreachable."""
-
-    def __init__(self, others: dict[str, RaftMemberStatus], own: RaftMemberStatus) -> None:
-        self._others = others
-        self._own = own
-
-    def local_status(self) -> RaftMemberStatus:
-        return self._own
-
-    async def remote_status(self, address: str) -> RaftMemberStatus:
-        if address not in self._others:
-            raise Unavailable(f"the manager at {address} cannot be reached")
-        return self._others[address]
+from tests.unit.manager.swarm.statuses import FakeStatusSource, build_status
 
 
 async def _get_status(cluster: SmallCluster, statuses: FakeStatusSource) -> ClusterStatus:
@@ -60,9 +30,9 @@ async def _get_status(cluster: SmallCluster, statuses: FakeStatusSource) -> Clus
 
 async def test_lag_is_counted_from_the_most_advanced_manager() -> None:
     async with small_cluster(managers=3) as cluster:
-        others = {"10.0.0.2:2377": _status(2, applied=45), "10.0.0.3:2377": _status(3)}
+        others = {"10.0.0.2:2377": build_status(2, applied=45), "10.0.0.3:2377": build_status(3)}
 
-        status = await _get_status(cluster, FakeStatusSource(others, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource(others, build_status(1)))
 
         assert (status.LeaderID, status.HasQuorum, status.ClusterID) == ("m1", True, "c1")
         assert [member.Lag for member in status.Members] == [0, 5, 0]
@@ -71,9 +41,9 @@ async def test_lag_is_counted_from_the_most_advanced_manager() -> None:
 
 async def test_unreachable_manager_is_shown_with_the_reason() -> None:
     async with small_cluster(managers=3) as cluster:
-        others = {"10.0.0.2:2377": _status(2)}
+        others = {"10.0.0.2:2377": build_status(2)}
 
-        status = await _get_status(cluster, FakeStatusSource(others, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource(others, build_status(1)))
 
         unreachable = status.Members[2]
         assert status.HasQuorum
@@ -86,9 +56,9 @@ async def test_unreachable_manager_is_shown_with_the_reason() -> None:
 
 async def test_quorum_needs_a_reachable_majority_and_a_leader() -> None:
     async with small_cluster(managers=3) as cluster:
-        assert not (await _get_status(cluster, FakeStatusSource({}, _status(1)))).HasQuorum
-        others = {"10.0.0.2:2377": _status(2)}
-        leaderless = replace(_status(1), leader=0)
+        assert not (await _get_status(cluster, FakeStatusSource({}, build_status(1)))).HasQuorum
+        others = {"10.0.0.2:2377": build_status(2)}
+        leaderless = replace(build_status(1), leader=0)
         assert not (await _get_status(cluster, FakeStatusSource(others, leaderless))).HasQuorum
 
 
@@ -96,7 +66,7 @@ async def test_learners_do_not_count_towards_the_quorum() -> None:
     async with small_cluster(managers=2) as cluster:
         cluster.members.members[1] = replace(cluster.members.members[1], is_learner=True)
 
-        status = await _get_status(cluster, FakeStatusSource({}, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource({}, build_status(1)))
 
         assert status.HasQuorum
         assert [member.IsVoter for member in status.Members] == [True, False]

@@ -1,38 +1,9 @@
 """A request to all nodes names each node that gives no usable response."""
 
-import asyncio
-from types import SimpleNamespace
-
-from manager.state.objects.node import Node
 from manager.tunnel.broadcast import call_nodes
 from protos.skep.v1.tunnel_pb2 import RequestHead
-from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
-from skep.api.wire_version import VERSION, build_version_plugins
-
-
-class Stream:
-    """A node's response. Without a status, it never arrives."""
-
-    def __init__(self, status, body=b""):
-        self._status, self._chunks = status, [b"", body]
-
-    async def read_response(self):
-        if not self._status:
-            await asyncio.Event().wait()
-        return SimpleNamespace(status=self._status)
-
-    async def read(self):
-        return self._chunks.pop()
-
-    def close(self):
-        pass
-
-
-def create_node(name, state=NodeState.READY, version=VERSION):
-    description = NodeDescription(
-        Hostname=name, Engine=EngineDescription(Plugins=build_version_plugins(version))
-    )
-    return Node(id=name, description=description, status=NodeStatus(State=state))
+from skep.api.types.nodes import NodeState
+from tests.unit.manager.tunnel.harness import Stream, create_node
 
 
 async def call(nodes, streams, timeout_s):

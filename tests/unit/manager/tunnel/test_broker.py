@@ -12,7 +12,7 @@ from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 from tests.support.waiting import until
-from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
+from tests.unit.manager.dispatcher.harness import ARRIVAL
 
 
 async def test_node_that_does_not_read_its_orders_loses_its_stream() -> None:

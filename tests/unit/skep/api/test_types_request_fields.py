@@ -29,7 +29,7 @@ from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVo
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec, SwarmUnlockRequest
-from tests.unit.engine.containers import test_create_fields as containers
+from tests.unit.engine.containers import create_fields
 
 ROOT = Path(__file__).parents[4]
 REQUEST_TYPES = (
@@ -47,8 +47,8 @@ BUILD_MESSAGES = (
 )  # fmt: skip
 
 _TRIED = {
-    *containers.CONFIG, *containers.HOST_CONFIG, *containers.ENDPOINT, *containers.ADDRESSES,
-    *containers.FOR_CLIENTS, *containers.RESULTS,
+    *create_fields.CONFIG, *create_fields.HOST_CONFIG, *create_fields.ENDPOINT,
+    *create_fields.ADDRESSES, *create_fields.FOR_CLIENTS, *create_fields.RESULTS,
 }  # fmt: skip
 _TRIED_TYPES = (
     "containers.ContainerConfig", "containers.HostConfig", "containers.Resources",

@@ -15,7 +15,7 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import TaskSpec
-from tests.unit.agent.executor.core.test_task_to_container import NODE, TASK
+from tests.unit.agent.executor.core.samples import NODE, TASK
 
 SECRETS = {"s": AssignedSecret(ID="s", Name="password", Data=b"hunter2")}
 CONFIGS = {"c": AssignedConfig(ID="c", Name="conf", Data=b"port = 80")}

@@ -8,7 +8,7 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.executor.core.task_to_container import TemplateNodeInfo, build_task_container, task_name
+from agent.executor.core.task_to_container import build_task_container, task_name
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.templates.errors import TemplateError
 from skep.api.types.assignments import AssignedNetwork, AssignedTask
@@ -40,17 +40,7 @@ from skep.api.types.resources import (
     ResourceRequirements,
 )
 from skep.api.types.tasks import TaskSpec
-
-NODE = TemplateNodeInfo("n1", "host0", "linux", "x86_64")
-TASK = AssignedTask(
-    ID="t1",
-    ServiceID="s1",
-    ServiceName="web",
-    ServiceLabels={"tier": "front"},
-    Slot=3,
-    NodeID="n1",
-    Spec=TaskSpec(ContainerSpec=ContainerSpec(Image="nginx")),
-)
+from tests.unit.agent.executor.core.samples import NODE, TASK
 
 
 def request_of(task: AssignedTask = TASK, **spec: Any) -> ContainerCreateRequest:

@@ -7,7 +7,7 @@ from agent.readiness.core.ports import build_request, classify_port, find_reques
 from skep.api.types.assignments import AssignedNetwork
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.readiness import ANY_PORT, PortState, TcpListener
-from tests.unit.agent.tasks.test_worker import TASK
+from tests.unit.agent.tasks.harness import TASK
 
 IPV4 = ["10.0.0.2/24", "10.0.1.2/24"]
 

@@ -6,19 +6,7 @@ from engine.gateway.access_log.core.records import LogRecord
 from engine.gateway.access_log.reader import read_page
 from engine.gateway.access_log.writer import AccessLogWriter
 from skep.api.gateway_logs import GatewayLogFilter, PageRequest
-
-EVERYTHING = GatewayLogFilter()
-
-
-def read_all(directory, wanted=EVERYTHING, *, is_reversed=False, limit=500):
-    entries, start, end = [], (), ()
-    while True:
-        request = PageRequest(start=start, end=end, is_reversed=is_reversed, limit=limit)
-        page = read_page(directory, request, wanted)
-        entries += page.Entries
-        start, end = tuple(page.Start), tuple(page.End)
-        if start == end:
-            return entries
+from tests.unit.engine.gateway.access_log.harness import EVERYTHING, read_all
 
 
 @pytest.mark.parametrize("limit", [1, 7, 500])

@@ -5,7 +5,7 @@ import os
 
 from engine.gateway.access_log.core.records import LogRecord
 from engine.gateway.access_log.writer import AccessLogWriter
-from tests.unit.engine.gateway.access_log.test_reader import read_all
+from tests.unit.engine.gateway.access_log.harness import read_all
 
 LIMIT = 64 << 10
 

@@ -9,7 +9,7 @@ import pytest
 
 from engine.networks.core.dns import FORWARD, DnsDirectory, DnsEntry, DnsView, Forward, answer_query
 from engine.networks.core.dns_message import AAAA, PTR, A
-from tests.unit.engine.networks.core.test_dns_message import pack_query
+from tests.unit.engine.networks.core.dns_queries import pack_query
 
 VIEW = DnsView(networks=(("n1", "front_net"), ("n2", "back.net")), subnets=("10.1.0.0/24",))
 MX, HTTPS = 15, 65

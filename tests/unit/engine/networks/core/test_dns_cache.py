@@ -14,7 +14,7 @@ from engine.networks.core.dns import (
     answer_query,
 )
 from engine.networks.core.dns_message import A
-from tests.unit.engine.networks.core.test_dns_message import pack_query
+from tests.unit.engine.networks.core.dns_queries import pack_query
 
 VIEW = DnsView(networks=(("n1", "front"),))
 

@@ -19,15 +19,9 @@ from engine.networks.core.dns_message import (
     parse_query,
     with_id,
 )
+from tests.unit.engine.networks.core.dns_queries import pack_query
 
 EDNS_4096 = b"\0" + struct.pack("!HHIH", 41, 4096, 0, 0)
-
-
-def pack_query(name: str, kind: int = A, *, more: bytes = b"", flags: int = 0x0100) -> bytes:
-    """Return a query as a client sends it."""
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".") if label)
-    head = struct.pack("!6H", 7, flags, 1, 0, 0, 1 if more else 0)
-    return head + labels + b"\0" + struct.pack("!HH", kind, 1) + more
 
 
 def counts(packet: bytes) -> tuple[int, int]:

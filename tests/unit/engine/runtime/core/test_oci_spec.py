@@ -3,60 +3,24 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from engine.runtime.core import capabilities
 from engine.runtime.core.environment import check_cwd, merge_env
-from engine.runtime.core.kernel_features import Device, KernelFeatures
+from engine.runtime.core.kernel_features import Device
 from engine.runtime.core.oci_mounts import SpecMount
 from engine.runtime.core.oci_spec import (
     Namespaces,
-    SpecInput,
     build_exec_process,
     build_spec,
     cgroups_path,
 )
 from engine.runtime.core.users import ProcessUser
 from skep.api.errors import InvalidArgument
-from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig
-
-FEATURES = KernelFeatures(
-    cgroup_version=2,
-    controllers=frozenset({"cpu", "memory", "pids"}),
-    capabilities=frozenset(capabilities.ALL),
-    cpus=2,
-    memory_bytes=1 << 30,
-    kernel=(6, 1),
-    architecture="x86_64",
-)
-
-
-def spec_input(
-    host: HostConfig | None = None, config: ContainerConfig | None = None, **more: Any
-) -> SpecInput:
-    """Return a minimal `SpecInput` with these overrides."""
-    parts: dict[str, Any] = {
-        "container_id": "c1",
-        "config": config or ContainerConfig(),
-        "host_config": host or HostConfig(),
-        "path": "sh",
-        "args": ["-c", "true"],
-        "rootfs": "/root",
-        "user": ProcessUser(0, 0, (0,)),
-        "hostname": "box",
-        "features": FEATURES,
-        "namespaces": Namespaces(),
-        "cgroups_path": "/skep/c1",
-    }
-    return SpecInput(**{**parts, **more})
-
-
-def mounts_of(spec: dict[str, Any]) -> dict[str, dict[str, Any]]:
-    """Return mounts by destination."""
-    return {mount["destination"]: mount for mount in spec["mounts"]}
+from skep.api.types.containers import DeviceMapping, HostConfig
+from tests.unit.engine.runtime.core.spec_inputs import FEATURES, mounts_of, spec_input
 
 
 def test_default_capabilities_have_no_inheritable_set() -> None:

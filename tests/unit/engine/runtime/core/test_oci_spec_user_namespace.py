@@ -6,7 +6,7 @@ from typing import Any
 
 from engine.core.id_maps import IdMap, IdMaps
 from engine.runtime.core.oci_spec import HOST, Namespaces, build_spec
-from tests.unit.engine.runtime.core.test_oci_spec import mounts_of, spec_input
+from tests.unit.engine.runtime.core.spec_inputs import mounts_of, spec_input
 
 USERS, GROUPS = [(100_000, 65_536)], [(200_000, 1000)]
 IDS = IdMaps(IdMap.from_subordinate_ranges(USERS), IdMap.from_subordinate_ranges(GROUPS))

@@ -13,8 +13,7 @@ from skep.api.types.containers import HostConfig
 from skep.process.tasks import cancel
 from tests.fakes.node import Machine
 from tests.support.waiting import run_ready_tasks
-from tests.unit.engine.containers.lifecycle import run_container
-from tests.unit.engine.containers.test_restore import boot_daemon
+from tests.unit.engine.containers.lifecycle import boot_daemon, run_container
 
 
 @pytest.fixture(autouse=True)

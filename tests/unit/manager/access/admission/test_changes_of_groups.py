@@ -1,6 +1,6 @@
 """A database with failover under an access policy."""
 
-from tests.sim.cluster.test_conversions import SINGLE, build_request
+from tests.sim.cluster.scenarios import SINGLE, build_request
 from tests.unit.manager.inventory.world import get_nodes
 
 

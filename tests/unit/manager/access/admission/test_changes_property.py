@@ -42,7 +42,7 @@ from skep.api.types.containers import HostConfig
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.tasks import TaskSpec
-from tests.unit.engine.runtime.core.test_oci_spec import spec_input
+from tests.unit.engine.runtime.core.spec_inputs import spec_input
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

@@ -23,7 +23,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.access import build_rights
 from tests.fakes.small_cluster import small_cluster
 from tests.unit.manager.access.admission.harness import labels, mount, refused, secret
-from tests.unit.manager.stacks.test_builds import set_node
+from tests.unit.manager.stacks.built import set_node
 
 
 def build_policy(**stacks):

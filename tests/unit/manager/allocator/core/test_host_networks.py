@@ -16,7 +16,7 @@ from manager.state.objects.node import Node
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription, NodeState, NodeStatus
 from skep.api.types.objects import Driver
-from tests.unit.manager.allocator.core.test_networks import CLUSTER, new_network
+from tests.unit.manager.allocator.core.samples import CLUSTER, new_network
 
 
 def new_node(address: str, **networks: str) -> Node:

@@ -19,20 +19,10 @@ from manager.allocator.core.networks import (
     list_subnets,
     record_last_allocated,
 )
-from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from skep.api.addresses import PoolsExhausted
-from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from skep.api.types.objects import Driver
-
-CLUSTER = Cluster(id="c1", address_pools=["10.0.0.0/8"], subnet_size=24)
-
-
-def new_network(name: str, *subnets: str, **fields: object) -> Network:
-    """Return a network without allocations."""
-    configs = [ClusterIPAMConfig(Subnet=subnet) for subnet in subnets]
-    ipam = IPAMOptions(Configs=configs) if configs else None
-    return Network(id=name, spec=NetworkSpec(Name=name, IPAMOptions=ipam, **fields))  # type: ignore[arg-type]  # the caller names fields
+from tests.unit.manager.allocator.core.samples import CLUSTER, new_network
 
 
 def test_subnets_and_vxlan_ids_are_allocated_in_sequence() -> None:

@@ -16,7 +16,7 @@ from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import Placement, TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import ListSnapshots
-from skep.process.times import HOUR_NS, to_api_time
+from tests.unit.manager.data.restores.copies import keep_copy
 from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
@@ -290,15 +290,6 @@ def test_waiting_task_promises_no_backup_if_none_was_made(world) -> None:
     advice = explain_pending(world.view, task, "")
 
     assert f"or look for a copy with `skep node recover host-{home} --dry-run`" in advice
-
-
-def keep_copy(world, node_id, name, age_h=0, kind="moved", owner="shop"):
-    copy, created = f"{name}.{kind}-k3x9q2mw", world.env.store.now_ns() - age_h * HOUR_NS
-    world.agents[node_id].disk.volumes.add(copy)
-    world.nodes.data[node_id, copy] = "copy"
-    marks = {"Owner": owner, "CopyOf": name, "CreatedAt": to_api_time(created)}
-    world.nodes.marks[node_id, copy] = marks
-    world.call(world.nodes.report(node_id))
 
 
 @pytest.mark.parametrize(("use_copies", "text"), [(True, "copy"), (False, "backup")])

@@ -11,7 +11,7 @@ from manager.state.objects.backup import GoodBackup
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.process.times import from_api_time
-from tests.unit.manager.data.restores.test_recover import keep_copy
+from tests.unit.manager.data.restores.copies import keep_copy
 from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
 

@@ -11,12 +11,8 @@ from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.volume_steps import ListSnapshots
 from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.access.admission.harness import refused
+from tests.unit.manager.data.restores.copies import choose
 from tests.unit.manager.orchestrator.claims.world import app, volume
-
-
-def choose(world, name="shop_pg", user="root", **fields):
-    plan = world.start_restore(name, user, DryRun=True, Replace=True, **fields)
-    return plan.Volumes[0].Snapshot.ID, plan.Warnings
 
 
 def test_time_selects_the_newest_snapshot_that_is_not_later(world) -> None:

@@ -7,8 +7,7 @@ from manager.data.backups.core.upkeep import list_expired_ids
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.process.times import from_api_time
-from tests.unit.manager.data.restores.test_snapshots import choose
-from tests.unit.manager.data.restores.test_snapshots_partial import record
+from tests.unit.manager.data.restores.copies import choose, record
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 

@@ -2,24 +2,10 @@
 
 import pytest
 
-from manager.data.backups.core.records import record_success
-from manager.state.objects.backup import GoodBackup
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
-from skep.process.times import from_api_time
-from tests.unit.manager.data.restores.test_snapshots import choose
+from tests.unit.manager.data.restores.copies import choose, record
 from tests.unit.manager.orchestrator.claims.world import app, volume
-
-
-def record(world, snapshot):
-    good = GoodBackup(
-        time_ns=from_api_time(snapshot.Time),
-        snapshot_id=snapshot.ID,
-        repository="backups",
-        repository_id="",
-        size_bytes=6,
-    )
-    world.call(world.env.store.update(lambda tx: record_success(tx, "shop_pg", "shop", good)))
 
 
 def downgrade(world, node_ids):

@@ -5,7 +5,6 @@ import pytest
 from manager.access.core.identities import store_policy
 from manager.data.operations.queries import list_operations
 from manager.data.restores.core.doubts import record_failed_start
-from manager.data.restores.restore import restore_volume
 from manager.data.restores.snapshots import list_snapshots
 from manager.state.core.additions import FIELDS
 from skep.api.errors import Conflict, NotFound
@@ -13,21 +12,15 @@ from skep.api.ids import new_object_id
 from skep.api.types import volume_steps as steps
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
-from tests.unit.manager.data.snapshots.test_operations import build_policy
+from tests.unit.manager.data.snapshots.policies import build_policy
+from tests.unit.manager.data.trials.world import FAILED, plan_restore
 from tests.unit.manager.orchestrator.claims.world import app
 
-FAILED = [("error", "trial-failed")]
 UNPROVEN = [("warning", "backup-unproven")]
-
-
-def plan_restore(world, **fields):
-    request = VolumeRestoreRequest(Volume="shop_rows", Replace=True, **fields)
-    return world.call(restore_volume(world.env, world.leader.tunnels.open, request))
 
 
 def test_trial_proves_a_whole_set_and_leaves_nothing_behind(world):

@@ -10,7 +10,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
-from tests.unit.manager.data.trials.test_driver import FAILED, plan_restore
+from tests.unit.manager.data.trials.world import FAILED, plan_restore
 
 
 def test_first_backup_is_tried_at_once_and_then_the_last_one_each_week(world):

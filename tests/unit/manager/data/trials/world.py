@@ -6,10 +6,12 @@ import asyncio
 
 import msgspec
 
+from manager.data.restores.restore import restore_volume
 from manager.data.status.core.problems import list_problems
 from manager.data.trials.loop import run_trial_schedules
 from manager.data.trials.routes import try_backup
 from skep.api.types import volume_steps as steps
+from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.data.backups.world import BackupShop, backup, volume
 from tests.unit.manager.orchestrator.claims.world import app
@@ -17,6 +19,7 @@ from tests.unit.manager.stacks.harness import stack
 
 YEARLY = "0 3 29 2 *"
 EXAMINE_S = 10
+FAILED = [("error", "trial-failed")]
 
 
 class TrialShop(BackupShop):
@@ -90,3 +93,8 @@ class TrialShop(BackupShop):
     def problems(self):
         findings = list_problems(self.view, self.env.store.now_ns())
         return [(finding.Level, finding.Reason) for finding in findings]
+
+
+def plan_restore(world, **fields):
+    request = VolumeRestoreRequest(Volume="shop_rows", Replace=True, **fields)
+    return world.call(restore_volume(world.env, world.leader.tunnels.open, request))

@@ -10,7 +10,7 @@ from manager.services.update import roll_back_service, update_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 

@@ -24,6 +24,7 @@ from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_PEM_BYTES
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import WebCertificate, make_certificate
+from tests.unit.manager.gateway.core.certificates import rotate
 
 HOST = "shop.example.com"
 FIRST, SECOND = (make_certificate(HOST, start_ns=NOW_NS) for _ in range(2))
@@ -36,10 +37,6 @@ async def cluster():
     async with https_cluster() as started:
         await started.add_secret("tls", FIRST.pem)
         yield started
-
-
-async def rotate(cluster, name, data):
-    return await rotate_secret_or_config(cluster.env, SECRET, name, data, SYSTEM)
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():

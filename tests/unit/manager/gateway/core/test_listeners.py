@@ -10,7 +10,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.check import check_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.gateway import ListenerSettings
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 
 async def label_swarm(harness, **values):

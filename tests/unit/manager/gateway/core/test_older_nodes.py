@@ -11,7 +11,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import HostRule, HttpRoute
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.wire_version import build_version_plugins
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 CONSOLE = {"skep.http.port": "80,81", "skep.http.host": "a.test,b.test:81"}
 

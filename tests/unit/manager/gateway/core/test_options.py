@@ -18,7 +18,7 @@ from skep.api.types.http_options import NO_OPTIONS, HttpOptions, PasswordFile, R
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from tests.fakes.acme import https_cluster, https_spec
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 HASH = "$apr1$salt$" + "a" * 22
 STACK = {"com.docker.stack.namespace": "shop"}

@@ -9,8 +9,8 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.state.objects.rollout import RolloutState
 from skep.api.types.tasks import READY_PORT_LABEL
 from tests.fakes.manager_app import ManagerApp
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
-from tests.unit.manager.rollouts.test_loop_faults import send_command, wait_for_state
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
+from tests.unit.manager.rollouts.harness import send_command, wait_for_state
 
 ROUTER = "traefik.http.routers.shop."
 BALANCER = "traefik.http.services.shop.loadbalancer."

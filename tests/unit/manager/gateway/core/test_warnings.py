@@ -14,8 +14,8 @@ from skep.api.types.gateway import GatewayReport
 from skep.api.types.secrets import FileTarget
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import ContainerSpec
-from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
-from tests.unit.manager.rollouts.test_loop_results import update
+from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
+from tests.unit.manager.rollouts.harness import update
 
 CANARY = {"skep.rollout.strategy": "canary"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green"}

@@ -17,7 +17,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.dns_zones import APEX, CHALLENGE, WILDCARD, format_zone
-from tests.unit.manager.gateway.core.test_certificate_admission import rotate
+from tests.unit.manager.gateway.core.certificates import rotate
 
 HOST = f"pr-1.{APEX}"
 WRONG_TOKEN = format_zone({"auth_token": "wrong"})

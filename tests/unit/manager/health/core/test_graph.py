@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from manager.health.core.graph import blame_nodes, build_links
 from manager.state.replicated_store import ReplicatedStore
-from tests.unit.manager.monitoring.overview.core.test_overview_health import report_broken
+from tests.unit.manager.monitoring.overview.core.shop import report_broken
 
 NUMBERS = st.integers(1, 8)
 

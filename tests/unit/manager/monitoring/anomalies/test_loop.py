@@ -18,7 +18,7 @@ from skep.api.types.traffic import TaskTraffic, TrafficReport
 from skep.process.times import SECOND_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
-from tests.unit.manager.monitoring.anomalies.core.test_judge import count
+from tests.unit.manager.monitoring.anomalies.core.samples import count
 
 TASKS = [
     Task(

@@ -27,7 +27,7 @@ from tests.fakes.manager_app import ManagerApp, create_test_app
 from tests.fakes.service_cluster import service_cluster
 from tests.fakes.small_cluster import manager_node, worker_node
 from tests.support.api_harness import DATA, ApiHarness
-from tests.unit.manager.rollouts.test_result_loop import advance_to_gate
+from tests.unit.manager.rollouts.results import advance_to_gate
 
 POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="shop"), AccessScope(Name="bank")],

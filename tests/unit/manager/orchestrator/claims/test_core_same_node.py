@@ -11,8 +11,8 @@ from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase
 from tests.stateful.cluster import NODES
-from tests.unit.manager.data.moves.test_driver import LOGS, PG, shop
-from tests.unit.manager.orchestrator.claims.world import DataShop, app
+from tests.unit.manager.data.moves.world import LOGS, PG, shop
+from tests.unit.manager.orchestrator.claims.world import DataShop, app, set_availability
 from tests.unit.manager.stacks.harness import CANARY, stack
 
 __all__ = ["shop"]
@@ -34,11 +34,6 @@ def deploy(shop, *services):
     assert shop.deploy(stack(*services)) is DeployState.DEPLOYED
     (node_id,) = set(list_nodes(shop))
     return node_id
-
-
-def set_availability(shop, node_id, availability):
-    DataShop.change_node(shop, node_id, Availability=availability)
-    shop.wait(30)
 
 
 @pytest.mark.parametrize("fault", ["drain", "loss"])

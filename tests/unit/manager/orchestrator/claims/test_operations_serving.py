@@ -13,7 +13,7 @@ from manager.state.queries.node_status import mark_down, mark_unreachable
 from tests.stateful.invariants import live_tasks
 from tests.stateful.machine import ClusterMachine
 from tests.stateful.specs import KINDS
-from tests.unit.manager.monitoring.overview.core.test_overview_features import list_findings
+from tests.unit.manager.monitoring.overview.core.shop import list_findings
 from tests.unit.manager.orchestrator.core.world import replicas
 
 REMEDY = "start that node's daemon, or let it reach the managers"

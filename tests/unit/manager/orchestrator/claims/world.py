@@ -76,3 +76,8 @@ class DataShop(Shop):
         for name in names:
             self.call(release_claim(self.env, name))
             (self.volume_nodes or {}).pop(name, None)
+
+
+def set_availability(shop, node_id, availability):
+    DataShop.change_node(shop, node_id, Availability=availability)
+    shop.wait(30)

@@ -31,7 +31,7 @@ from skep.api.types.services import ServiceMode, UpdateConfig, UpdateState
 from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
-from tests.unit.manager.secrets.test_rotate import (
+from tests.unit.manager.secrets.harness import (
     CANARY,
     change_container,
     roll_back,

@@ -11,7 +11,7 @@ from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState
 from skep.client.core.promotion import select_promotions
 from tests.stateful.specs import with_container
-from tests.unit.manager.orchestrator.core.test_dependencies_updates import (
+from tests.unit.manager.orchestrator.core.dependencies import (
     KEY,
     START_S,
     db,
@@ -21,8 +21,8 @@ from tests.unit.manager.orchestrator.core.test_dependencies_updates import (
     web,
 )
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas
+from tests.unit.manager.stacks.databases import rotate
 from tests.unit.manager.stacks.harness import Shop, stack
-from tests.unit.manager.stacks.test_deploy_databases import rotate
 
 PAST_DEADLINES_S = 700
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.bake": "5s"}

@@ -12,8 +12,8 @@ from skep.api.types.cluster_images import ImageReport, ReportedImage
 from skep.api.types.nodes import Platform
 from skep.api.types.promotion import PromotedImage, PromotionRequest
 from skep.api.types.tasks import Placement
+from tests.unit.manager.stacks.built import DIGEST, set_node
 from tests.unit.manager.stacks.harness import service, stack
-from tests.unit.manager.stacks.test_builds import DIGEST, set_node
 
 BOTH = ("linux/amd64", "linux/arm64")
 

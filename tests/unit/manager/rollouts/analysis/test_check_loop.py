@@ -12,9 +12,14 @@ from manager.state.objects.rollout import RolloutState
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.test_loop import rollout, rollout_spec, start_rollout
-from tests.unit.manager.rollouts.test_loop_faults import send_command, wait_for_state
-from tests.unit.manager.secrets.core.test_label_references import add_secret
+from tests.unit.manager.rollouts.harness import (
+    rollout,
+    rollout_spec,
+    send_command,
+    start_rollout,
+    wait_for_state,
+)
+from tests.unit.manager.secrets.core.samples import add_secret
 
 R = RolloutState
 TIMED = {

@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-
 import pytest
-from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import current_period
@@ -16,49 +11,17 @@ from manager.services.revisions import retry_rollout
 from manager.state.objects.rollout import RolloutState
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
-from skep.api.types.services import ServiceSpec
 from tests.fakes.access import user
-from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
-from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.test_loop import images, rollout, rollout_spec
+from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway
+from tests.fakes.service_cluster import service_cluster
+from tests.unit.manager.rollouts.analysis.http_rollouts import (
+    http_spec,
+    start_http_rollout,
+    traffic,
+)
+from tests.unit.manager.rollouts.harness import images, rollout
 
-STEPS = {"strategy": "canary", "steps": "25:5s,100", "bake": "5s"}
 WAITS = "waits until this step has had 20 requests to the new tasks"
-
-
-def http_spec(image: str, **labels: str) -> ServiceSpec:
-    spec = rollout_spec(image, **{**STEPS, **labels})
-    return replace(spec, Labels={**spec.Labels, "skep.http.port": "80"})
-
-
-async def start_http_rollout(cluster: ServiceCluster, **labels: str) -> str:
-    service_id = await cluster.create(http_spec("old", **labels))
-    await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-    await cluster.change(service_id, http_spec("new", **labels))
-    return service_id
-
-
-@asynccontextmanager
-async def traffic(
-    cluster: ServiceCluster, canary: Version = GOOD, gateway: FakeGateway | None = None
-) -> AsyncIterator[None]:
-    """Send requests to all rollouts, and report them, while the block runs."""
-    counting = gateway or FakeGateway()
-
-    async def send() -> None:
-        while True:
-            await asyncio.sleep(0.001)
-            for active in cluster.store.view().rollouts:
-                if not active.is_finished:
-                    counting.serve(active, 20, canary)
-            cluster.reports.add("w1", counting.report())
-
-    sending = asyncio.ensure_future(send())
-    try:
-        yield
-    finally:
-        sending.cancel()
-        await asyncio.wait({sending})
 
 
 @pytest.mark.parametrize("labels", [{}, {"strategy": "blue-green", "steps": "100", "bake": "0"}])

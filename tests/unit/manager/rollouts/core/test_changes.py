@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.rollouts.test_loop import images, rollout_spec
+from tests.unit.manager.rollouts.harness import images, rollout_spec
 
 
 @pytest.mark.parametrize("strategy", ["rolling", "canary"])

@@ -12,23 +12,13 @@ from manager.rollouts.core.policy import (
     RolloutPolicy,
     parse_rollout_policy,
     uses_new_syntax,
-    validate_labels,
 )
 from manager.state.objects.rollout import Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.rollouts import ROLLOUTS
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS
-
-BASE = {"strategy": "canary", "prometheus": "http://metrics"}
-
-
-def parse_policy(
-    labels: dict[str, str], *, base: dict[str, str] = BASE, is_stored: bool = False
-) -> RolloutPolicy:
-    prefixed = {ROLLOUTS.prefix + key: text for key, text in (base | labels).items()}
-    validate_labels(prefixed, prefixed if is_stored else {})
-    return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
+from tests.unit.manager.rollouts.core.policies import BASE, parse_policy
 
 
 def is_new(labels: dict[str, str]) -> bool:

@@ -13,13 +13,13 @@ from skep.api.types.rollouts import RolloutSeries
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.analysis import test_connection_loop as connections
-from tests.unit.manager.rollouts.analysis.test_request_loop import (
+from tests.unit.manager.rollouts.analysis import connections
+from tests.unit.manager.rollouts.analysis.http_rollouts import (
     http_spec,
     start_http_rollout,
     traffic,
 )
-from tests.unit.manager.rollouts.test_loop import rollout, start_rollout
+from tests.unit.manager.rollouts.harness import rollout, start_rollout
 
 
 def series(cluster: ServiceCluster) -> RolloutSeries:

@@ -6,22 +6,18 @@ import pytest
 from msgspec.structs import replace
 
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import create_object, remove_object
+from manager.secrets.operations import remove_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, UsedByServices
-from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from tests.fakes.small_cluster import SmallCluster, small_cluster
-from tests.unit.manager.rollouts.test_loop import rollout_spec
+from tests.fakes.small_cluster import small_cluster
+from tests.unit.manager.rollouts.harness import rollout_spec
+from tests.unit.manager.secrets.core.samples import add_secret
 
 LABELS = {"strategy": "canary", "webhook": "http://hook", "webhook.secret": "token"}
-
-
-async def add_secret(cluster: SmallCluster, name: str, data: bytes) -> None:
-    await create_object(cluster.env, SECRET, SecretSpec(Name=name, Data=data))
 
 
 def in_stack(spec: ServiceSpec) -> ServiceSpec:

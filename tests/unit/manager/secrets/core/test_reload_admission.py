@@ -15,13 +15,8 @@ from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.orchestrator.core.test_reload_planning_reload_eligibility import (
-    KEY,
-    TOKEN,
-    reference,
-    service,
-)
-from tests.unit.manager.secrets.test_rotate import with_secret
+from tests.unit.manager.orchestrator.core.reloads import KEY, TOKEN, reference, service
+from tests.unit.manager.secrets.harness import with_secret
 
 SIGNAL = {CHANGE_MODE.name: "signal"}
 

@@ -12,15 +12,11 @@ from skep.api.first_starts import FIRST_START_LABEL, WAIT_LIMIT_LABEL
 from skep.api.types.stacks import DeployState, StackRollbackRequest
 from skep.api.types.tasks import UNHEALTHY
 from tests.stateful.invariants import live_tasks
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.stacks.core.samples import IMAGE, build_stack
 from tests.unit.manager.stacks.harness import EXIT_1, stack
 
-IMAGE = "postgres:17.1"
 WARNING = "shop_data may be half initialized"
-
-
-def build_stack(image=IMAGE):
-    return stack(app("db", volume("shop_data"), image=image, networks=("default",)))
 
 
 def start_database(shop, duration_s, image=IMAGE, level=CompatibilityLevel.V0_5):

@@ -37,7 +37,7 @@ from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.rollouts.test_loop import images, rollout, rollout_spec, start_rollout
+from tests.unit.manager.rollouts.harness import images, rollout, rollout_spec, start_rollout
 from tests.unit.manager.state.core.builders import state_after
 
 OLD, NEW = CompatibilityLevel.V0_2, CompatibilityLevel.V0_3

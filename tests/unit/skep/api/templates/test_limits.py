@@ -14,7 +14,7 @@ from skep.api.templates.functions import PREDEFINED
 from skep.api.templates.limits import DEPTH_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS
 from tests.support.allocations import allocates_at_most
-from tests.unit.skep.api.templates.test_execute import DATA, OUTPUTS
+from tests.unit.skep.api.templates.samples import DATA, OUTPUTS
 
 _OPERANDS = st.sampled_from([
     ".", "$", "$.Name", "$.List", "$.Labels", "$.Labels.none", "$.P", "nil", "true", "0", "1", "-1",

@@ -6,7 +6,7 @@ import msgspec
 
 from skep.api.types.stacks import StackStatus
 from skep.client.core.deploy_progress import DeployTracker
-from tests.unit.skep.client.deploy.test_follow import status
+from tests.unit.skep.client.deploy.harness import status
 
 
 def log(*steps: tuple[float, str, str | None, str | dict]) -> list[str]:

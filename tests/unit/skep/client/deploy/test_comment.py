@@ -6,11 +6,8 @@ import pytest
 
 from skep.client.core.environments import derive_slug
 from skep.client.main import main
-from tests.unit.skep.client.deploy.test_environment_status import ENVIRONMENT
-from tests.unit.skep.client.deploy.test_flow import daemon
-from tests.unit.skep.client.deploy.test_follow import status
-from tests.unit.skep.client.deploy.test_report import PLAN
-from tests.unit.skep.client.output.test_markdown import PARSER
+from tests.unit.skep.client.deploy.harness import ENVIRONMENT, PLAN, daemon, status
+from tests.unit.skep.client.output.markdown_parser import PARSER
 
 __all__ = ["daemon"]
 

@@ -8,15 +8,10 @@ from pathlib import Path
 import pytest
 
 from skep.client.main import main
-from tests.unit.skep.client.deploy.test_flow import daemon
+from tests.unit.skep.client.deploy.harness import ENVIRONMENT, daemon
 
 __all__ = ["daemon"]
 
-ENVIRONMENT = {
-    "Name": "pr-12",
-    "Addresses": ["https://pr-12.test"],
-    "ExpiresAt": "2027-01-05T12:00:00Z",
-}
 LINES = "Environment: pr-12\nAddress: https://pr-12.test\nExpires: 2027-01-05 12:00:00 UTC\n"
 BLOG = {"Name": "blog", "Revision": None, "Services": []}
 

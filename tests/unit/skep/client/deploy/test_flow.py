@@ -8,31 +8,11 @@ import pytest
 
 from skep.client.main import main
 from tests.fakes.scripted_daemon import ScriptedDaemon
-from tests.unit.skep.client.deploy.test_follow import status
+from tests.unit.skep.client.deploy.harness import daemon
+
+__all__ = ["daemon"]
 
 DEPLOY = ["stack", "deploy", "--resolve-image=never", "--quiet", "shop"]
-COMPOSE_FILE = """
-services:
-  web:
-    image: web
-    deploy: {labels: {skep.http.port: 80, skep.http.host: a.test, skep.http.certificate: acme}}
-"""
-
-
-@pytest.fixture
-def daemon(
-    scripted_daemon: ScriptedDaemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> ScriptedDaemon:
-    (tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
-    monkeypatch.chdir(tmp_path)
-    scripted_daemon.responses = {
-        "/stacks/shop/settings": {"Defaults": "0.4.0"},
-        "/cluster/compatibility": {"Level": "0.4.0"},
-        "/stacks/shop/revisions": [],
-        "/stacks/shop/deploy": {"Revision": 2},
-        "/stacks/shop": status("deployed")[1] | {"Services": []},
-    }
-    return scripted_daemon
 
 
 @pytest.mark.parametrize("is_unchanged", [False, True])

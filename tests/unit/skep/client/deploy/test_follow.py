@@ -8,17 +8,7 @@ import pytest
 
 from skep.client import waiting
 from tests.unit.skep.client.commands.scripted_daemon import ScriptedResponse, run_scripted
-
-NOT_FOUND = (404, {"message": "stack shop not found"})
-
-
-def status(state: str, service_state: str | None = None, reason: str = "") -> ScriptedResponse:
-    revision = {
-        "Number": 2, "State": state, "Reason": reason, "Summary": "", "Author": "",
-        "CreatedAt": "", "EndedAt": None, "Errors": [],
-    }  # fmt: skip
-    web = {"Name": "web", "Image": "", "RunningTasks": 0, "DesiredTasks": 1, "State": service_state}
-    return 200, {"Name": "shop", "Revision": revision, "Services": [web]}
+from tests.unit.skep.client.deploy.harness import NOT_FOUND, status
 
 
 @pytest.fixture(autouse=True)

@@ -15,7 +15,7 @@ from skep.client.compose.load import LoadedStack
 from skep.client.deploy import flow
 from skep.client.deploy.request import PreparedDeploy
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
-from tests.unit.skep.client.deploy.test_follow import status
+from tests.unit.skep.client.deploy.harness import status
 
 RUNNING = StackRevision(id="shop.2", stack="shop", number=2)
 BUSY = (409, {"message": DeployInProgress(RUNNING).message})

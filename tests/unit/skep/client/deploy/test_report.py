@@ -6,12 +6,11 @@ from pathlib import Path
 import pytest
 
 from skep.client.main import main
-from tests.unit.skep.client.deploy.test_flow import daemon
+from tests.unit.skep.client.deploy.harness import PLAN, daemon
 
 __all__ = ["daemon"]
 
 COMMAND = ["stack", "plan", "--resolve-image=never", "shop"]
-PLAN = {"Stack": "shop", "ID": "1", "Changes": [], "Warnings": [], "Errors": []}
 NOTES = [
     {"Kind": "home", "Object": f"service shop_{name}", "Message": "m", "Remedy": "r", "IsNew": new}
     for name, new in (("a", True), ("b", False), ("c", True))

@@ -11,7 +11,7 @@ from skep.client.login.contexts import LoginContext, LoginRecord
 from skep.client.login.move import move_login
 from skep.client.main import main
 from skep.pki.keys import key_to_pem, new_key
-from tests.unit.skep.client.login.test_trust import OTHER, OURS, serve
+from tests.unit.skep.client.login.tls_server import OTHER, OURS, serve
 
 LOGIN = LoginRecord("tcp://127.0.0.1:1", "alice", 1, Fingerprint=OURS.fingerprint)
 

@@ -3,26 +3,16 @@
 from __future__ import annotations
 
 import io
-import ssl
-import threading
-import time
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from manager.api_port.authorities import create_authorities, sign_server_certificate
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.http.server_tls import LoginTls
-from skep.api.types.api_port import CA_PATH
 from skep.client.connection.pinning import FingerprintMismatch, parse_fingerprint
 from skep.client.connection.token import WORKER_CA_HEADER
 from skep.client.connection.transport import UnverifiedServer
-from skep.client.core.endpoint import Endpoint
 from skep.client.login.trust import KnownTrust, approve, connect_to_manager
-from skep.pki.keys import key_to_pem, new_key
+from tests.unit.skep.client.login.tls_server import OTHER, OURS, serve
 
-OURS, OTHER = create_authorities(time.time_ns()), create_authorities(time.time_ns())
 OLD_TOKEN = "skep_once_" + "0" * 64
 TOKEN = f"{OLD_TOKEN}_{OURS.fingerprint}"
 by_token_or_flag = pytest.mark.parametrize(
@@ -35,31 +25,6 @@ class Terminal(io.StringIO):
 
     def isatty(self):
         return True
-
-
-@contextmanager
-def serve(signer, offered, name="127.0.0.1", verify_mode=ssl.CERT_OPTIONAL):
-    """Serve with a certificate of `signer`, and claim to have the CA `offered`."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.send_response(404 if self.path == CA_PATH and not offered else 200)
-            self.send_header("Content-Length", str(len(offered)))
-            self.end_headers()
-            self.wfile.write(offered.encode())
-
-    key, tls = new_key(), LoginTls()
-    certificate = sign_server_certificate(signer, key.public_key(), "n", [name], time.time_ns())
-    tls.set_certificate(certificate.encode(), key_to_pem(key))
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        context = tls.get_context()
-        context.verify_mode = verify_mode
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            yield Endpoint("tcp", "127.0.0.1", server.server_port)
-        finally:
-            server.shutdown()
 
 
 def verify(signer, offered, token, name="127.0.0.1", **trust):

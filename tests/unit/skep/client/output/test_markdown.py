@@ -3,11 +3,10 @@
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
-from markdown_it import MarkdownIt
 
 from skep.client.output.markdown import format_code, format_code_block, format_link
+from tests.unit.skep.client.output.markdown_parser import PARSER
 
-PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
 MARKUP = ["[a](//b.test)", "<img src=a>", "@all", "#1", "/merge", "`a`", "a`", "&lt;", "\\", "-->"]
 PIECES = [*MARKUP, "```", "~~~", "\n", "\r", " ", "|", "\0", "\ud800", "\udcff", "ü" * 499]
 TEXTS = st.lists(st.sampled_from(PIECES) | st.text(max_size=3), max_size=8).map("".join)

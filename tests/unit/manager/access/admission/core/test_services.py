@@ -33,7 +33,7 @@ from tests.unit.manager.access.admission.harness import (
     secret,
     task,
 )
-from tests.unit.manager.stacks.test_loop import build_tested_release
+from tests.unit.manager.stacks.releases import build_tested_release
 
 BIND = mount("bind", "/etc")
 V2 = container(Image="v2")

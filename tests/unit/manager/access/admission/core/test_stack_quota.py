@@ -14,7 +14,7 @@ from skep.api.types.environments import StackEnvironment
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.process.times import DAY_NS
 from tests.unit.manager.access.admission.harness import labels, refused, replicas
-from tests.unit.manager.stacks.test_builds import set_node
+from tests.unit.manager.stacks.built import set_node
 
 
 @pytest.fixture(autouse=True)

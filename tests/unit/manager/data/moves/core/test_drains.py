@@ -10,7 +10,7 @@ from skep.api.types.nodes import DrainRequest, NodeAvailability
 from skep.api.types.volume_operations import MoveRequest
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import HOUR_NS
-from tests.unit.manager.data.moves.test_driver import LOGS, PG, shop
+from tests.unit.manager.data.moves.world import LOGS, PG, shop
 from tests.unit.manager.orchestrator.claims.world import app
 
 __all__ = ["shop"]

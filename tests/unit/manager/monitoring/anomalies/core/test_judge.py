@@ -5,13 +5,7 @@ import pytest
 from bench.managers.traffic_simulation import DAY_S, WEEK_S, Profile, iter_findings
 from manager.monitoring.anomalies.core.detector import MAX_SILENCE_S
 from manager.monitoring.anomalies.core.judge import ServiceJudge
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
-
-
-def count(requests=100, errors=0, slow=0, abandoned=0):
-    """Return requests that take 10 ms, except the slow ones, which take 750 ms."""
-    latencies = [{10: requests - slow, 750: slow}.get(ms, 0) for ms in LATENCY_BOUNDS_MS]
-    return RequestCount(requests, errors, tuple(latencies), abandoned)
+from tests.unit.manager.monitoring.anomalies.core.samples import count
 
 
 class Service:

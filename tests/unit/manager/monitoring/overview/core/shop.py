@@ -4,18 +4,23 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
+from manager.autoscale.status import list_autoscalers
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.core.crash_loops import count_crashes
+from manager.routing.env import ClusterEnv
 from manager.state.core.tables import TABLES
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
 from skep.api.compatibility import NEWEST_LEVEL
+from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.overview import Finding
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS
+from tests.fakes.acme import DAY_S
 from tests.fakes.observations import observe
 from tests.fakes.small_cluster import small_cluster, worker_node
 
@@ -105,3 +110,23 @@ async def open_shop():
         shop = Shop(cluster)
         await shop.put(worker_node(1))
         yield shop
+
+
+def list_findings(env: ClusterEnv, kind: str, later_days: int = 0) -> list[Finding]:
+    observed = observe(
+        env.store.view(),
+        voters=[Voter("m1", is_reachable=True)],
+        autoscalers=list_autoscalers(env),
+    )
+    now_ns = env.store.now_ns() + later_days * DAY_S * 10**9
+    overview = build_overview(env.store.view(), observed, now_ns)
+    return [finding for finding in (*overview.Problems, *overview.Changes) if finding.Kind == kind]
+
+
+def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
+    """Return reports in which the first worker of each pair cannot reach the second."""
+    paths = {}
+    for source, target in pairs:
+        path = BrokenPath(node_id=f"w{target}", address="", fault=fault, port=4789, **fields)
+        paths.setdefault(f"w{source}", []).append(path)
+    return {node_id: HealthReport(broken_paths=tuple(paths[node_id])) for node_id in paths}

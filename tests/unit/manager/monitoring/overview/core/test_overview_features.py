@@ -8,23 +8,19 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from manager.autoscale.status import list_autoscalers
 from manager.ca.core.rotation import request_renewal
-from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.overview import build_overview
-from manager.routing.env import ClusterEnv
 from manager.services.create import create_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.certificate import Certificate, OrderFailure, certificate_id
 from manager.state.objects.cluster import RootRotation
 from skep.api.types.overview import Finding
-from tests.fakes.acme import DAY_S, https_cluster, https_spec
-from tests.fakes.observations import observe
+from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate
-from tests.rpc.test_own_roots import new_short_rsa_root
+from tests.rpc.ca_harness import new_short_rsa_root
 from tests.stateful.specs import KINDS
 from tests.unit.manager.autoscale.simulation import QUERY, Simulation, stack_spec
+from tests.unit.manager.monitoring.overview.core.shop import list_findings
 
 
 @pytest.fixture
@@ -32,17 +28,6 @@ def sim() -> Iterator[Simulation]:
     simulation = Simulation(node_cores=2)
     yield simulation
     simulation.cluster.close()
-
-
-def list_findings(env: ClusterEnv, kind: str, later_days: int = 0) -> list[Finding]:
-    observed = observe(
-        env.store.view(),
-        voters=[Voter("m1", is_reachable=True)],
-        autoscalers=list_autoscalers(env),
-    )
-    now_ns = env.store.now_ns() + later_days * DAY_S * 10**9
-    overview = build_overview(env.store.view(), observed, now_ns)
-    return [finding for finding in (*overview.Problems, *overview.Changes) if finding.Kind == kind]
 
 
 def summarize(findings: list[Finding]) -> list[str]:

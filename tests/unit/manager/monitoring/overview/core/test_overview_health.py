@@ -10,22 +10,14 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.cluster_networks import Endpoint, PortConfig
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.node_health import HealthReport, NodeProblem, PathFault
 from skep.api.types.nodes import NodeState, NodeStatus
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.observations import observe
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
+from tests.unit.manager.monitoring.overview.core.shop import report_broken
 
 HANGING = NodeProblem(reason="pull-hangs", message="the pull of other-team/app hangs")
-
-
-def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
-    """Return reports in which the first worker of each pair cannot reach the second."""
-    paths = {}
-    for source, target in pairs:
-        path = BrokenPath(node_id=f"w{target}", address="", fault=fault, port=4789, **fields)
-        paths.setdefault(f"w{source}", []).append(path)
-    return {node_id: HealthReport(broken_paths=tuple(paths[node_id])) for node_id in paths}
 
 
 async def list_problems(

@@ -16,8 +16,7 @@ from tests.unit.manager.data.groups import (
     group,
     groups_fixture,  # noqa: F401 - a fixture
 )
-from tests.unit.manager.orchestrator.claims.test_core_same_node import set_availability
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, set_availability
 from tests.unit.manager.stacks.harness import stack
 
 

@@ -13,8 +13,8 @@ from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Analysis, ConnectionLimit
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.connections import ConnectionCount as Count
-from tests.unit.manager.rollouts.core.test_policy import parse_policy
-from tests.unit.manager.rollouts.test_core import SECOND
+from tests.unit.manager.rollouts.core.policies import parse_policy
+from tests.unit.manager.rollouts.harness import SECOND
 
 PASSED, EARLY = Verdict(), Verdict(is_pending=True)
 SIDES = RolloutTaskIds(

@@ -9,8 +9,8 @@ from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict
 from skep.api.types.gateway import Side
 from tests.fakes.gateway_traffic import BROKEN, Version
-from tests.unit.manager.rollouts.analysis.core.test_requests import SLOW, Canary
-from tests.unit.manager.rollouts.analysis.core.test_statuses import GOOD, NOT_FOUND, Traffic
+from tests.unit.manager.rollouts.analysis.core.statuses import GOOD, NOT_FOUND, Traffic
+from tests.unit.manager.rollouts.analysis.core.traffic import SLOW, Canary
 
 
 def list_undecided(analyzer: RequestAnalyzer) -> list[str]:

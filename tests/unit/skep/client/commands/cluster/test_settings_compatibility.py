@@ -13,9 +13,9 @@ from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.api.behavior_changes.v0_4 import SAFE_UPDATES
 from skep.client import local_node
 from skep.client.commands.rollouts import watch as rollout_watch
-from tests.unit.skep.client.commands.rollouts.test_watch import NO_ROLLOUT, rollout
+from tests.unit.skep.client.commands.rollouts.samples import NO_ROLLOUT, rollout
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
-from tests.unit.skep.client.commands.secrets.test_rotate import status
+from tests.unit.skep.client.commands.secrets.samples import status
 
 OLD = "0.2.0"
 SIDES = [{"Side": "canary", "WantedShare": 50, "Connections": 1}]

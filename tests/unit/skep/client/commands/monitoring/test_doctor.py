@@ -1,25 +1,10 @@
 """`skep doctor`: a probe that fails hides no other problem."""
 
+from tests.unit.skep.client.commands.monitoring.samples import CLOSED, HEALTHY, report
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 SWARM = {"LocalNodeState": "active", "ControlAvailable": True, "Error": "the disk is full"}
 INFO = (200, {"DockerRootDir": "/on/another/machine", "Swarm": SWARM})
-HEALTHY = (200, {"Problems": []})
-CLOSED = "this node (10.0.0.1) cannot reach node2 (10.0.0.2): open UDP port 4789"
-
-
-def report(*problems, level="error"):
-    findings = [
-        {
-            "Level": level,
-            "Reason": reason,
-            "Kind": "node",
-            "Message": text,
-            "Command": "skep doctor",
-        }
-        for reason, text in problems
-    ]
-    return 200, {"Problems": findings}
 
 
 def test_failed_probes_are_listed_beside_the_other_problems(capsys):

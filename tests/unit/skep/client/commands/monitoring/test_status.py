@@ -10,7 +10,7 @@ from skep.api.swarm_errors import ManagerRequired
 from skep.client.commands.monitoring import status
 from skep.client.main import main
 from tests.fakes.scripted_daemon import ScriptedDaemon
-from tests.unit.skep.client.commands.monitoring.test_doctor import CLOSED, HEALTHY, report
+from tests.unit.skep.client.commands.monitoring.samples import CLOSED, HEALTHY, report
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 ON_A_WORKER = 503, {"message": "This node is not a swarm manager."}

@@ -13,7 +13,7 @@ from skep.client.commands.monitoring import top
 from skep.client.commands.monitoring.top_format import format_bytes, format_stats
 from skep.client.main import main
 from skep.client.output.graphs import draw_graph
-from tests.unit.skep.client.commands.monitoring.test_top_traffic import TRAFFIC
+from tests.unit.skep.client.commands.monitoring.samples import TRAFFIC
 
 WEB = ServiceStats(
     ID="s1",

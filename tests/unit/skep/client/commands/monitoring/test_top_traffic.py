@@ -4,26 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.types.cluster_stats import ResourceAmount, ServiceStats
-from skep.api.types.traffic import RevisionTraffic, TrafficHistory, TrafficStats
+from skep.api.types.traffic import RevisionTraffic, TrafficHistory
 from skep.client.commands.monitoring.top_traffic import (
     format_breakdown,
     format_summary,
     format_traffic,
 )
+from tests.unit.skep.client.commands.monitoring.samples import TRAFFIC
 
-TRAFFIC = TrafficStats(
-    WindowSeconds=60,
-    Requests=1200,
-    RequestsPerSecond=20,
-    Errors=240,
-    Status2xx=950,
-    Status3xx=0,
-    Status4xx=10,
-    Status5xx=240,
-    LatencyP50Ms=2.54,
-    LatencyP95Ms=48.7,
-    LatencyP99Ms=1250,
-)
 WEB = ServiceStats(
     ID="s1",
     Name="web",

@@ -8,7 +8,7 @@ import pytest
 from skep.client import waiting
 from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import CANARY
-from tests.unit.manager.stacks.test_watch import report_errors
+from tests.unit.manager.stacks.releases import report_errors
 
 pytestmark = pytest.mark.slow
 

@@ -10,11 +10,7 @@ from skep.api.access.credentials import TOKEN_PREFIX
 from skep.client import waiting
 from skep.client.main import main
 from tests.fakes.scripted_daemon import serve_script
-from tests.unit.skep.client.commands.project.test_environments import (
-    DECLARED,
-    DEPLOY,
-    write_context,
-)
+from tests.unit.skep.client.commands.project.environments import DECLARED, DEPLOY, write_context
 
 STAGE = f"{DEPLOY} --env staging --skip-canary"
 PROMOTE = "deploy --env production --from staging"

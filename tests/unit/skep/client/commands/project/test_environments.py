@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 from pathlib import Path
@@ -13,28 +12,14 @@ from skep.client.command_line import CommandParser
 from skep.client.command_table import ENTRIES, load_command
 from skep.client.commands.project.environments import find_data_source, select_environment
 from skep.client.commands.project.lookup import find_implied_project, suggest_daily_verbs
-from skep.client.docker_config import get_context_dirs
 from skep.client.output.hints import format_command
-from tests.unit.skep.client.commands.project.test_targets import resolve
-
-PLAIN = """\
-name: shop
-services:
-  web:
-    image: ${IMAGE:-v1}
-    environment: {STAGE: "${SKEP_ENV:-none}"}
-    deploy: {replicas: 2}
-    x-skep: {rollout: {strategy: canary, steps: ["50:pause", 100], bake: 1s}}
-"""
-DECLARED = f"""{PLAIN}x-skep:
-  environments:
-    production: {{stack: shop}}
-    staging:
-    remote: {{context: far}}
-    pr-*:
-    copy-*: {{ttl: 1d, data-from: staging}}
-"""
-DEPLOY = "deploy --resolve-image=never"
+from tests.unit.skep.client.commands.project.environments import (
+    DECLARED,
+    DEPLOY,
+    PLAIN,
+    resolve,
+    write_context,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -45,12 +30,6 @@ def _declared(folder):
 def parse(command, line):
     entry = ENTRIES[command]
     return CommandParser(entry, load_command(entry)).parse_words(shlex.split(line))
-
-
-def write_context(docker_config, name, address):
-    directory, _ = get_context_dirs(docker_config, name)
-    directory.mkdir(parents=True)
-    (directory / "meta.json").write_text(json.dumps({"Endpoints": {"docker": {"Host": address}}}))
 
 
 def list_stacks(project):

@@ -9,23 +9,16 @@ import pytest
 from skep.api.compatibility import CompatibilityLevel
 from skep.client.command_line import CommandParser
 from skep.client.command_table import ENTRIES, load_command
-from skep.client.commands.project.targets import resolve_target
 from skep.client.connection.api_client import connect
 from tests.fakes.scripted_daemon import ScriptedDaemon
 from tests.unit.manager.stacks.harness import Shop
+from tests.unit.skep.client.commands.project.environments import resolve
 from tests.unit.skep.client.commands.project.harness import Project
 
 
 @pytest.fixture(autouse=True)
 def _deployed(project: Project) -> None:
     project.deploy("v1", db={})
-
-
-def resolve(line: str) -> str:
-    entry = ENTRIES["exec"]
-    args = CommandParser(entry, load_command(entry)).parse_words(line.split())
-    with resolve_target(args, args.target, may_be_container=True) as target:
-        return target
 
 
 def test_files_names_are_qualified() -> None:

@@ -8,17 +8,8 @@ from collections.abc import Sequence
 import pytest
 
 from skep.client import waiting
+from tests.unit.skep.client.commands.rollouts.samples import NO_ROLLOUT, rollout
 from tests.unit.skep.client.commands.scripted_daemon import ScriptedResponse, run_scripted
-
-NO_ROLLOUT = (404, {"message": "service web has no rollout"})
-
-
-def rollout(state: str, **fields: object) -> ScriptedResponse:
-    return 200, {
-        "Service": "web", "Strategy": "canary", "State": state, "Message": state, "Step": 1,
-        "Steps": [], "Share": 0, "StableRevision": 1, "NewRevision": 2, "Since": "",
-        "StableTasks": 1, "NewTasks": 1, **fields,
-    }  # fmt: skip
 
 
 def service(update_state: str, task_state: str) -> list[ScriptedResponse]:

@@ -5,15 +5,11 @@ from __future__ import annotations
 import pytest
 
 from skep.client import waiting
-from tests.unit.skep.client.commands.scripted_daemon import ScriptedResponse, run_scripted
+from tests.unit.skep.client.commands.scripted_daemon import run_scripted
+from tests.unit.skep.client.commands.secrets.samples import status
 
 ROTATED = (200, {"ID": "id2", "Version": 2, "Services": ["web"]})
 UNCHANGED = (200, {"ID": "id2", "Version": 2, "Services": [], "Unchanged": True})
-
-
-def status(state: str, *, is_current: bool = True, is_pending: bool = False) -> ScriptedResponse:
-    web = {"Service": "web", "State": state, "Message": "why", "IsPending": is_pending}
-    return 200, {"IsCurrent": is_current, "Services": [web]}
 
 
 @pytest.fixture(autouse=True)

@@ -6,14 +6,14 @@ import pytest
 
 from skep.client import waiting
 from tests.stateful.specs import with_container
-from tests.unit.manager.stacks.harness import stack
-from tests.unit.manager.stacks.test_deploy_databases import (
+from tests.unit.manager.stacks.databases import (
     database,
     deploy_slow_database,
     list_keys,
     refuse_password,
     rotate,
 )
+from tests.unit.manager.stacks.harness import stack
 from tests.unit.skep.client.commands.project import conftest as fixtures
 
 folder, project, shop = fixtures.folder, fixtures.project, fixtures.shop

@@ -7,6 +7,7 @@ import pytest
 from skep.client import waiting
 from skep.client.commands.services import scale as service_scale
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
+from tests.unit.skep.client.commands.services.samples import nodes, task, tasks
 
 UPDATED = (200, {})
 
@@ -14,19 +15,6 @@ UPDATED = (200, {})
 def service(replicas: int):
     spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": replicas}}}
     return 200, {"ID": "s", "Spec": {**spec, "UpdateConfig": {"Monitor": 1}}}
-
-
-def task(name: str, slot: int, state: str = "running", desired: str = "running", error: str = ""):
-    status = {"State": state, "Err": error}
-    return {"ID": name, "Slot": slot, "NodeID": "n", "DesiredState": desired, "Status": status}
-
-
-def tasks(*items):
-    return 200, items
-
-
-def nodes(state: str):
-    return 200, [{"ID": "n", "Status": {"State": state}, "Description": {"Hostname": "node1"}}]
 
 
 def scale(count: int, before, *polls) -> int:

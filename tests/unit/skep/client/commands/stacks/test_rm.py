@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
-from tests.unit.skep.client.commands.services.test_scale import nodes, task, tasks
-from tests.unit.skep.client.deploy.test_follow import NOT_FOUND, status
+from tests.unit.skep.client.commands.services.samples import nodes, task, tasks
+from tests.unit.skep.client.deploy.harness import NOT_FOUND, status
 
 NONE = (200, [])
 WEB = (200, [{"ID": "s", "Spec": {"Name": "shop_web"}}])

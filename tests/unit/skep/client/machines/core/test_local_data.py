@@ -1,32 +1,20 @@
 """Only data with a proof counts as copied."""
 
-from skep.api.types.containers import ContainerSummary, MountPoint
+from skep.api.types.containers import MountPoint
 from skep.api.types.image_cleanup import ClusterImage, StoredImage, StoredName
 from skep.api.types.volume_listing import CopyOutcome, ListedCopy, PrunedCopy
 from skep.api.types.volumes import Volume, VolumeUsage
 from skep.client.machines.core.local_data import (
-    LocalData,
     assess_data,
     describe_live_task_volumes,
     select_moved_copies,
     select_spare_images,
 )
 from skep.client.machines.core.record import Departure
+from tests.unit.skep.client.machines.core.samples import create_container, create_data
 
 TASK = {"com.docker.swarm.task.id": "t1"}
 UNNAMED = {"com.docker.volume.anonymous": ""}
-
-
-def create_container(name, state="running", labels=None, mounts=()):
-    return ContainerSummary(
-        Id=name, Names=[f"/{name}"], State=state, Labels=labels or {}, Mounts=list(mounts),
-        Image="", ImageID="", Command="", Created=0, Ports=[], Status="", HostConfig=None,
-        NetworkSettings=None,
-    )  # fmt: skip
-
-
-def create_data(**objects):
-    return LocalData(data_root="/var/lib/skep", **objects)
 
 
 def create_image(name, tag="1", **fields):

@@ -26,7 +26,7 @@ from skep.client.machines.core.removal_state import (
     RemovalOptions,
     Target,
 )
-from tests.unit.skep.client.machines.core.test_local_data import create_container, create_data
+from tests.unit.skep.client.machines.core.samples import create_container, create_data
 
 ADDED = Record(version=1, packages=("skep", "runc"), docker_group=("admin",))
 MOVE = VolumeOperationStatus(

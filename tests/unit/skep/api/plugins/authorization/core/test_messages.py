@@ -10,7 +10,7 @@ from skep.api.plugins.authorization.core.messages import (
     WITHHELD_REQUESTS,
     prepare_request_body,
 )
-from tests.api.test_operations import ROUTERS
+from tests.api.routers import ROUTERS
 
 # Plugins get these bodies as the client wrote them, so none may have a credential.
 RAW_BODIES = {
