@@ -1,4 +1,4 @@
-"""Drain the nodes of a model cluster as an operator does."""
+"""Create, update and observe the service `web` on the model cluster, and drain its nodes."""
 
 from __future__ import annotations
 
@@ -25,43 +25,48 @@ HOST_PORT = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=80, Publ
 VOLUME = [Mount(Type="volume", Source="data", Target="/data")]
 
 
-class Operator(Cluster):
-    """A cluster with shortcuts for the operations of these tests."""
+def create(cluster: Cluster, service_spec: ServiceSpec, **changes: Any) -> None:
+    cluster.call(create_service(cluster.env, replace(service_spec, **changes)))
+    cluster.wait(1)
 
-    def create(self, service_spec: ServiceSpec, **changes: Any) -> None:
-        self.call(create_service(self.env, replace(service_spec, **changes)))
-        self.wait(1)
 
-    def update(self, service_spec: ServiceSpec) -> list[str] | None:
-        version = self.service().meta.version_index
-        return self.call(update_service(self.env, "web", version, service_spec)).Warnings
+def update(cluster: Cluster, service_spec: ServiceSpec) -> list[str] | None:
+    version = get_service(cluster).meta.version_index
+    return cluster.call(update_service(cluster.env, "web", version, service_spec)).Warnings
 
-    def service(self, name: str = "web") -> Service:
-        return self.view.services.find(name=name)
 
-    def running(self, name: str = "web") -> list[Task]:
-        tasks = self.view.tasks.by(service=self.service(name).id)
-        return [task for task in tasks if task.status.State is S.RUNNING]
+def get_service(cluster: Cluster, name: str = "web") -> Service:
+    return cluster.view.services.find(name=name)
 
-    def drain(self, *node_ids: str, deadline_s: int | None = None) -> None:
-        request = DrainRequest(Deadline=None if deadline_s is None else deadline_s * 10**9)
-        for node_id in node_ids:
-            self.call(drain_node(self.env, node_id, request))
 
-    def set_availability(self, node_id: str, availability: str) -> None:
-        node = self.view.nodes.require(node_id)
-        node_spec = replace(node.spec, Availability=availability)
-        self.call(update_node(self.env, node_id, node.meta.version_index, node_spec))
+def list_running(cluster: Cluster, name: str = "web") -> list[Task]:
+    tasks = cluster.view.tasks.by(service=get_service(cluster, name).id)
+    return [task for task in tasks if task.status.State is S.RUNNING]
 
-    def fail_starting_tasks(self) -> None:
-        async def fail() -> None:
-            for agent in self.agents.values():
-                agent.kill_all(S.STARTING)
 
-        self.call(fail())
+def drain(cluster: Cluster, *node_ids: str, deadline_s: int | None = None) -> None:
+    request = DrainRequest(Deadline=None if deadline_s is None else deadline_s * 10**9)
+    for node_id in node_ids:
+        cluster.call(drain_node(cluster.env, node_id, request))
 
-    def status(self, node_id: str) -> DrainStatus:
-        return inspect_drain(self.env, node_id)
 
-    def reasons(self, node_id: str) -> list[str]:
-        return [task.Reason for task in self.status(node_id).Tasks]
+def set_availability(cluster: Cluster, node_id: str, availability: str) -> None:
+    node = cluster.view.nodes.require(node_id)
+    node_spec = replace(node.spec, Availability=availability)
+    cluster.call(update_node(cluster.env, node_id, node.meta.version_index, node_spec))
+
+
+def fail_starting_tasks(cluster: Cluster) -> None:
+    async def fail() -> None:
+        for agent in cluster.agents.values():
+            agent.kill_all(S.STARTING)
+
+    cluster.call(fail())
+
+
+def get_drain_status(cluster: Cluster, node_id: str) -> DrainStatus:
+    return inspect_drain(cluster.env, node_id)
+
+
+def list_drain_reasons(cluster: Cluster, node_id: str) -> list[str]:
+    return [task.Reason for task in get_drain_status(cluster, node_id).Tasks]

@@ -43,14 +43,21 @@ from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import ServiceState
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.agent import Agent
-from tests.stateful.cluster import NODES
-from tests.stateful.drains import PORT, Operator
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.drains import (
+    PORT,
+    create,
+    fail_starting_tasks,
+    get_service,
+    set_availability,
+    update,
+)
 from tests.stateful.specs import KINDS, with_container
 from tests.support.examples import scaled
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas, spec
 
 T = TypeVar("T")
-Step = Callable[[Operator], object]
+Step = Callable[[Cluster], object]
 
 _UNCACHED_SIZE = "manager.state.queries.task_groups._SMALL_SERVICE_SIZE"
 
@@ -70,23 +77,23 @@ SPECS = [
 
 
 @contextmanager
-def indexed_cluster() -> Iterator[Operator]:
+def indexed_cluster() -> Iterator[Cluster]:
     """Yield a cluster in which every service counts as large, and a pass takes two slots."""
     with (
         mock.patch("manager.orchestrator.loop._SMALL_SERVICE_SIZE", 0),
         mock.patch("manager.orchestrator.core.draft.MAX_SLOTS_PER_PASS", 2),
         mock.patch("manager.orchestrator.core.slot_index.MAX_SLOTS_PER_PASS", 2),
         mock.patch(_UNCACHED_SIZE, 0),
-        closing(Operator()) as cluster,
+        closing(Cluster()) as cluster,
     ):
         cluster.crashing_images.add("crashing")
         yield cluster
 
 
-def change(edit: Callable[[ServiceSpec], ServiceSpec], cluster: Operator) -> None:
+def change(edit: Callable[[ServiceSpec], ServiceSpec], cluster: Cluster) -> None:
     """Update the service, unless the orchestrator writes to it first."""
     with suppress(StaleVersion):
-        cluster.update(edit(cluster.service().spec))
+        update(cluster, edit(get_service(cluster).spec))
 
 
 def scale(count: int) -> Step:
@@ -107,17 +114,17 @@ def avoid_node(node_id: str) -> Step:
     )
 
 
-def set_availability(node_id: str, availability: str, cluster: Operator) -> None:
+def change_availability(node_id: str, availability: str, cluster: Cluster) -> None:
     with suppress(StaleVersion):
-        cluster.set_availability(node_id, availability)
+        set_availability(cluster, node_id, availability)
 
 
-def steer(command: RolloutCommand, cluster: Operator) -> None:
+def steer(command: RolloutCommand, cluster: Cluster) -> None:
     with suppress(NoRollout, InvalidTransition):
         cluster.call(control_rollout(cluster.env, "web", command))
 
 
-def fail_task(position: int, cluster: Operator) -> None:
+def fail_task(position: int, cluster: Cluster) -> None:
     running = [
         (agent, task_id)
         for agent in cluster.agents.values()
@@ -135,27 +142,27 @@ steps = st.one_of(
     st.builds(set_image, st.sampled_from(["a", "b", "crashing"])),
     st.builds(avoid_node, nodes),
     st.builds(
-        partial, st.just(set_availability), nodes, st.sampled_from(["active", "pause", "drain"])
+        partial, st.just(change_availability), nodes, st.sampled_from(["active", "pause", "drain"])
     ),
-    st.builds(partial, st.just(Operator.cut_off), node_id=nodes, loses_power=st.booleans()),
-    st.builds(partial, st.just(Operator.reconnect), node_id=nodes),
-    st.just(partial(Operator.replace_leader, after_s=1, from_snapshot=False)),
+    st.builds(partial, st.just(Cluster.cut_off), node_id=nodes, loses_power=st.booleans()),
+    st.builds(partial, st.just(Cluster.reconnect), node_id=nodes),
+    st.just(partial(Cluster.replace_leader, after_s=1, from_snapshot=False)),
     st.builds(partial, st.just(fail_task), st.integers(0, 20)),
-    st.just(Operator.fail_starting_tasks),
+    st.just(fail_starting_tasks),
     st.builds(partial, st.just(steer), st.sampled_from(RolloutCommand)),
 )
 
 
-def plan_from_all_tasks(cluster: Operator) -> list[Action]:
+def plan_from_all_tasks(cluster: Cluster) -> list[Action]:
     view = cluster.view
     all_nodes = {node.id: node for node in view.nodes}
-    service_view = build_service_view(view, cluster.service().id, all_nodes)
+    service_view = build_service_view(view, get_service(cluster).id, all_nodes)
     return reconcile(service_view, cluster.clock.now_ns(), lambda: "new").actions
 
 
-def list_misinformed_nodes(cluster: Operator) -> list[str]:
+def list_misinformed_nodes(cluster: Cluster) -> list[str]:
     """Return the connected nodes that lack a peer or a target on `ingress`, or have a stale one."""
-    view, service_id = cluster.view, cluster.service().id
+    view, service_id = cluster.view, get_service(cluster).id
     (ingress,) = view.networks
     tasks = [task for task in view.tasks if task.networks and is_live_task(task)]
     task_ids = {task.id for task in tasks}
@@ -180,9 +187,9 @@ def list_misinformed_nodes(cluster: Operator) -> list[str]:
     return [agent.node_id for agent in connected if not is_informed(agent)]
 
 
-def judge_service(cluster: Operator) -> list[object]:
+def judge_service(cluster: Cluster) -> list[object]:
     """Return how a deploy, a rollout and dependent services would judge the service."""
-    view, service, now_ns = cluster.view, cluster.service(), cluster.clock.now_ns()
+    view, service, now_ns = cluster.view, get_service(cluster), cluster.clock.now_ns()
     progress = ServiceProgress(service.id, "web", ServiceState.READY)
     revision, rollout = (
         StackRevision(id="shop.1", stack="shop", number=1),
@@ -198,7 +205,7 @@ def judge_service(cluster: Operator) -> list[object]:
     ]
 
 
-def judge_from_all_tasks(cluster: Operator) -> list[object]:
+def judge_from_all_tasks(cluster: Cluster) -> list[object]:
     def select_all(view: View, service_id: str, *_: object) -> list[Task]:
         return view.tasks.by(service=service_id)
 
@@ -214,13 +221,13 @@ def judge_from_all_tasks(cluster: Operator) -> list[object]:
         return judge_service(cluster)
 
 
-def check_against_all_tasks(cluster: Operator) -> None:
+def check_against_all_tasks(cluster: Cluster) -> None:
     assert judge_service(cluster) == judge_from_all_tasks(cluster)
     assert list_lasting(plan_from_all_tasks, cluster) == []
     assert list_lasting(list_misinformed_nodes, cluster) == []
 
 
-def list_lasting(find: Callable[[Operator], list[T]], cluster: Operator) -> list[T]:
+def list_lasting(find: Callable[[Cluster], list[T]], cluster: Cluster) -> list[T]:
     """Return the results of `find`, unless it has none once the commits in flight have ended."""
     for _ in range(10):
         if not find(cluster):
@@ -229,7 +236,7 @@ def list_lasting(find: Callable[[Operator], list[T]], cluster: Operator) -> list
     return find(cluster)
 
 
-def remove(cluster: Operator) -> None:
+def remove(cluster: Cluster) -> None:
     for node_id in NODES:
         cluster.reconnect(node_id)
     cluster.call(remove_service(cluster.env, "web"))
@@ -247,7 +254,7 @@ def test_slot_index_and_overlay_feeds_miss_no_change(
     service_spec: ServiceSpec, script: list[tuple[Step, float]]
 ) -> None:
     with indexed_cluster() as cluster:
-        cluster.create(service_spec, Name="web", EndpointSpec=PORT)
+        create(cluster, service_spec, Name="web", EndpointSpec=PORT)
         for step, pause_s in script:
             step(cluster)
             cluster.wait(pause_s)
@@ -262,7 +269,8 @@ def test_nodes_follow_the_canaries_of_a_route_as_they_start_and_fail() -> None:
     with indexed_cluster() as cluster:
         for number, agent in enumerate(cluster.agents.values()):
             agent.start_times_s["b"] = number + 0.5
-        cluster.create(
+        create(
+            cluster,
             ROUTED_CANARY,
             Name="web",
             EndpointSpec=PORT,

@@ -21,8 +21,19 @@ from skep.api.types.resources import ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
-from tests.stateful.cluster import NODES
-from tests.stateful.drains import HOST_PORT, VOLUME, Operator
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.drains import (
+    HOST_PORT,
+    VOLUME,
+    create,
+    drain,
+    get_drain_status,
+    get_service,
+    list_drain_reasons,
+    list_running,
+    set_availability,
+    update,
+)
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
@@ -38,8 +49,8 @@ FULL_NODES = {
 
 
 @pytest.fixture
-def cluster() -> Iterator[Operator]:
-    cluster = Operator()
+def cluster() -> Iterator[Cluster]:
+    cluster = Cluster()
     for node_id in NODES:
         resources = ResourceObject(MemoryBytes=1000 << 20)
         cluster.agents[node_id].resources = resources
@@ -55,51 +66,51 @@ def cluster() -> Iterator[Operator]:
     assert violations == []
 
 
-def update_image(cluster: Operator, **changes: object) -> None:
-    cluster.update(replace(with_container(cluster.service().spec, Image="b"), **changes))
+def update_image(cluster: Cluster, **changes: object) -> None:
+    update(cluster, replace(with_container(get_service(cluster).spec, Image="b"), **changes))
 
 
-def list_serving(cluster: Operator) -> list[Task]:
-    return [task for task in cluster.running() if task.desired_state is S.RUNNING]
+def list_serving(cluster: Cluster) -> list[Task]:
+    return [task for task in list_running(cluster) if task.desired_state is S.RUNNING]
 
 
-def list_images(cluster: Operator) -> list[str]:
+def list_images(cluster: Cluster) -> list[str]:
     return [task.spec.ContainerSpec.Image for task in list_serving(cluster)]
 
 
-def reject_tasks(cluster: Operator, *, rejects: bool = True) -> None:
+def reject_tasks(cluster: Cluster, *, rejects: bool = True) -> None:
     for agent in cluster.agents.values():
         agent.rejects_tasks = rejects
 
 
 @pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
 def test_replacement_takes_the_room_of_its_old_task(
-    cluster: Operator, service_spec: ServiceSpec
+    cluster: Cluster, service_spec: ServiceSpec
 ) -> None:
-    cluster.create(service_spec)
+    create(cluster, service_spec)
 
     update_image(cluster)
     cluster.wait(15)
 
     assert list_images(cluster) == ["b"] * 3
-    assert cluster.service().update_status.Message == "update completed"
+    assert get_service(cluster).update_status.Message == "update completed"
 
 
 @pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
 def test_old_task_runs_on_if_its_replacement_cannot_be_prepared(
-    cluster: Operator, service_spec: ServiceSpec
+    cluster: Cluster, service_spec: ServiceSpec
 ) -> None:
-    cluster.create(service_spec)
+    create(cluster, service_spec)
     reject_tasks(cluster)
 
     update_image(cluster)
     cluster.wait(20)
 
-    assert (list_images(cluster), cluster.service().update_status.State) == (["a"] * 3, "paused")
+    assert (list_images(cluster), get_service(cluster).update_status.State) == (["a"] * 3, "paused")
 
 
-def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: Operator) -> None:
-    cluster.create(with_container(spec(replicas(1)), Mounts=VOLUME))
+def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: Cluster) -> None:
+    create(cluster, with_container(spec(replicas(1)), Mounts=VOLUME))
     reject_tasks(cluster)
     update_image(cluster)
     cluster.wait(100)  # longer than a replacement waits for a task that does not stop
@@ -114,9 +125,9 @@ def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: O
     assert (list_images(cluster), max(writer_counts)) == (["b"], 1)
 
 
-def test_replacement_that_may_not_restart_is_not_created_again(cluster: Operator) -> None:
+def test_replacement_that_may_not_restart_is_not_created_again(cluster: Cluster) -> None:
     config = UpdateConfig(Parallelism=1, FailureAction="continue")
-    cluster.create(spec(replicas(1), update=config, restart=RestartPolicy(Condition="none")))
+    create(cluster, spec(replicas(1), update=config, restart=RestartPolicy(Condition="none")))
     reject_tasks(cluster)
 
     update_image(cluster)
@@ -125,14 +136,14 @@ def test_replacement_that_may_not_restart_is_not_created_again(cluster: Operator
     assert (list_images(cluster), len(cluster.view.tasks)) == (["a"], 2)
 
 
-def test_update_waits_for_a_node_that_takes_no_tasks(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1), Placement=ON_W1))
+def test_update_waits_for_a_node_that_takes_no_tasks(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1), Placement=ON_W1))
     cluster.call(cluster.leader.change_node("w1", mark_paused))
 
     update_image(cluster)
     cluster.wait(15)
 
-    service = cluster.service()
+    service = get_service(cluster)
     (error,) = filter(None, (to_api(task, cluster.view).Status.Err for task in cluster.view.tasks))
     (finding,) = check_update(cluster.view, service, cluster.leader.store.now_ns())
     assert list_images(cluster) == ["a"]
@@ -143,26 +154,26 @@ def test_update_waits_for_a_node_that_takes_no_tasks(cluster: Operator) -> None:
     assert (finding.Reason, finding.Message) == ("update-waiting", service.update_status.Message)
 
 
-def test_new_constraint_that_no_node_meets_stops_nothing(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1)))
-    (old,) = cluster.running()
+def test_new_constraint_that_no_node_meets_stops_nothing(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1)))
+    (old,) = list_running(cluster)
 
-    cluster.update(spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
+    update(cluster, spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
     cluster.wait(1)
-    cluster.set_availability(old.node_id, "pause")
-    cluster.set_availability(old.node_id, "active")  # the constraint enforcer checks the node
+    set_availability(cluster, old.node_id, "pause")
+    set_availability(cluster, old.node_id, "active")  # the constraint enforcer checks the node
     cluster.wait(15)
 
     assert [task.id for task in list_serving(cluster)] == [old.id]
 
 
-def test_update_waits_for_a_dependency(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1)))
+def test_update_waits_for_a_dependency(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1)))
 
     update_image(cluster, Labels={"skep.depends_on": "db"})
     cluster.wait(15)
-    images, message = list_images(cluster), cluster.service().update_status.Message
-    cluster.create(spec(replicas(1)), Name="db")
+    images, message = list_images(cluster), get_service(cluster).update_status.Message
+    create(cluster, spec(replicas(1)), Name="db")
     cluster.wait(2)
 
     assert (images, list_images(cluster)) == (["a"], ["b"])
@@ -171,9 +182,9 @@ def test_update_waits_for_a_dependency(cluster: Operator) -> None:
 
 @pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
 def test_task_that_crashes_while_its_replacement_waits_is_restarted_and_stops_first(
-    cluster: Operator, service_spec: ServiceSpec
+    cluster: Cluster, service_spec: ServiceSpec
 ) -> None:
-    cluster.create(service_spec)
+    create(cluster, service_spec)
     update_image(cluster, Labels={"skep.depends_on": "db"})
     cluster.wait(1)
 
@@ -184,18 +195,18 @@ def test_task_that_crashes_while_its_replacement_waits_is_restarted_and_stops_fi
     cluster.call(crash())
     cluster.wait(10)
     restarted = list_serving(cluster)
-    cluster.create(spec(replicas(1)), Name="db")
+    create(cluster, spec(replicas(1)), Name="db")
     cluster.wait(20)
 
     assert [task.spec.ContainerSpec.Image for task in restarted] == ["a"] * 3
     assert list_images(cluster) == ["b"] * 3
     ends_ns = {t.node_id: cluster.view.tasks.require(t.id).ended_ns for t in restarted}
-    assert all(task.running_ns > ends_ns[task.node_id] for task in cluster.running())
+    assert all(task.running_ns > ends_ns[task.node_id] for task in list_running(cluster))
 
 
-def test_ending_lease_stops_no_task_that_cannot_be_replaced(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1)))
-    (old,) = cluster.running()
+def test_ending_lease_stops_no_task_that_cannot_be_replaced(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1)))
+    (old,) = list_running(cluster)
     reject_tasks(cluster)
 
     async def end_leases() -> None:
@@ -208,12 +219,12 @@ def test_ending_lease_stops_no_task_that_cannot_be_replaced(cluster: Operator) -
     cluster.wait(20)
 
     assert serving == [old.id]
-    assert [task.id != old.id for task in cluster.running()] == [True]
+    assert [task.id != old.id for task in list_running(cluster)] == [True]
 
 
-def test_status_names_what_the_successor_for_an_ending_lease_waits_for(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1), Placement=ON_W1))
-    cluster.set_availability("w1", "pause")
+def test_status_names_what_the_successor_for_an_ending_lease_waits_for(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1), Placement=ON_W1))
+    set_availability(cluster, "w1", "pause")
 
     async def end_leases() -> None:
         cluster.agents["w1"].end_leases()
@@ -221,18 +232,18 @@ def test_status_names_what_the_successor_for_an_ending_lease_waits_for(cluster: 
     cluster.call(end_leases())
     cluster.wait(5)
 
-    (finding,) = check_credentials(cluster.view, cluster.service())
+    (finding,) = check_credentials(cluster.view, get_service(cluster))
     assert "its replacement cannot start: no suitable node" in finding.Message
     assert list_images(cluster) == ["a"]
 
 
-def create_beside_paused_nodes(cluster: Operator) -> None:
+def create_beside_paused_nodes(cluster: Cluster) -> None:
     for node_id in set(NODES) - {"w1"}:
-        cluster.set_availability(node_id, "pause")
-    cluster.create(spec(replicas(1)))
+        set_availability(cluster, node_id, "pause")
+    create(cluster, spec(replicas(1)))
 
 
-def deploy_on_w1(cluster: Operator) -> None:
+def deploy_on_w1(cluster: Cluster) -> None:
     service = spec(replicas(1), Placement=ON_W1)
     request = StackDeployRequest(Spec=StackSpec(Name="shop", Services=[service]))
     cluster.call(deploy_stack(cluster.env, request, SYSTEM))
@@ -245,64 +256,67 @@ def deploy_on_w1(cluster: Operator) -> None:
     ids=["constraint", "other replicas"],
 )
 def test_drain_outside_of_new_stacks_completes_as_in_the_third_release(
-    cluster: Operator, service_spec: ServiceSpec, count: int
+    cluster: Cluster, service_spec: ServiceSpec, count: int
 ) -> None:
-    cluster.create(service_spec)
+    create(cluster, service_spec)
 
-    cluster.drain("w1")
+    drain(cluster, "w1")
     cluster.wait(10)
 
-    assert (len(cluster.running()), cluster.status("w1").State) == (count, "complete")
+    assert (len(list_running(cluster)), get_drain_status(cluster, "w1").State) == (
+        count,
+        "complete",
+    )
 
 
-@pytest.mark.parametrize("create", [create_beside_paused_nodes, deploy_on_w1])
+@pytest.mark.parametrize("set_up", [create_beside_paused_nodes, deploy_on_w1])
 def test_drain_keeps_a_task_without_another_node_until_the_deadline(
-    cluster: Operator, create: Callable[[Operator], None]
+    cluster: Cluster, set_up: Callable[[Cluster], None]
 ) -> None:
-    create(cluster)
+    set_up(cluster)
 
-    cluster.drain("w1", deadline_s=30)
+    drain(cluster, "w1", deadline_s=30)
     cluster.wait(20)
-    images, (reason,) = list_images(cluster), cluster.reasons("w1")
+    images, (reason,) = list_images(cluster), list_drain_reasons(cluster, "w1")
     cluster.wait(15)
 
     assert (images, reason[:34]) == (["a"], "waits for a node: no suitable node")
-    assert (cluster.running(), cluster.status("w1").State) == ([], "forced")
+    assert (list_running(cluster), get_drain_status(cluster, "w1").State) == ([], "forced")
 
 
-def test_plain_drain_stops_a_task_without_another_node(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1), Placement=ON_W1))
+def test_plain_drain_stops_a_task_without_another_node(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1), Placement=ON_W1))
 
-    cluster.set_availability("w1", "drain")
+    set_availability(cluster, "w1", "drain")
     cluster.wait(5)
 
-    assert (cluster.running(), cluster.status("w1").State) == ([], "complete")
+    assert (list_running(cluster), get_drain_status(cluster, "w1").State) == ([], "complete")
 
 
-def test_drain_stops_a_task_that_a_constraint_keeps_with_its_volume(cluster: Operator) -> None:
-    cluster.create(with_container(spec(replicas(1), Placement=ON_W1), Mounts=VOLUME))
+def test_drain_stops_a_task_that_a_constraint_keeps_with_its_volume(cluster: Cluster) -> None:
+    create(cluster, with_container(spec(replicas(1), Placement=ON_W1), Mounts=VOLUME))
 
-    cluster.drain("w1")
+    drain(cluster, "w1")
     cluster.wait(5)
 
-    assert (cluster.running(), cluster.status("w1").State) == ([], "complete")
+    assert (list_running(cluster), get_drain_status(cluster, "w1").State) == ([], "complete")
 
 
-def test_drain_keeps_a_task_whose_replacement_cannot_be_prepared(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1)))
-    (old,) = cluster.running()
+def test_drain_keeps_a_task_whose_replacement_cannot_be_prepared(cluster: Cluster) -> None:
+    create(cluster, spec(replicas(1)))
+    (old,) = list_running(cluster)
     reject_tasks(cluster)
 
-    cluster.drain(old.node_id)
+    drain(cluster, old.node_id)
     cluster.wait(20)
     serving = [task.id for task in list_serving(cluster)]
     reject_tasks(cluster, rejects=False)
     cluster.wait(10)
 
-    assert (serving, cluster.status(old.node_id).State) == ([old.id], "complete")
+    assert (serving, get_drain_status(cluster, old.node_id).State) == ([old.id], "complete")
 
 
-def take_early_stops(cluster: Operator) -> list[str]:
+def take_early_stops(cluster: Cluster) -> list[str]:
     """Return and forget the services whose tasks stopped before a replacement was ready."""
     violations = cluster.disruptions.violations
     early = [text for text in violations if text.endswith("before its replacement was ready")]
@@ -315,15 +329,15 @@ def take_early_stops(cluster: Operator) -> list[str]:
     [(CompatibilityLevel.V0_3, 0, "complete"), (CompatibilityLevel.V0_4, 1, "moving")],
 )
 def test_older_level_drains_the_last_task(
-    cluster: Operator, level: CompatibilityLevel, count: int, state: str
+    cluster: Cluster, level: CompatibilityLevel, count: int, state: str
 ) -> None:
     cluster.call(set_level(cluster.env, level))
     create_beside_paused_nodes(cluster)
 
-    cluster.drain("w1")
+    drain(cluster, "w1")
     cluster.wait(10)
 
-    assert (len(cluster.running()), cluster.status("w1").State) == (count, state)
+    assert (len(list_running(cluster)), get_drain_status(cluster, "w1").State) == (count, state)
     assert take_early_stops(cluster) == ([] if count else ["web"])
 
 
@@ -332,38 +346,38 @@ def test_older_level_drains_the_last_task(
     [(CompatibilityLevel.V0_3, ["w2", "w1"]), (CompatibilityLevel.V0_4, ["w1", "w2"])],
 )
 def test_older_level_lets_two_services_swap_their_full_nodes(
-    cluster: Operator, level: CompatibilityLevel, node_ids: list[str]
+    cluster: Cluster, level: CompatibilityLevel, node_ids: list[str]
 ) -> None:
     def place(name: str, node_id: str) -> ServiceSpec:
         placement = Placement(Constraints=[f"node.id=={node_id}"])
         return replace(spec(replicas(1), Resources=RESERVED, Placement=placement), Name=name)
 
     cluster.call(set_level(cluster.env, level))
-    cluster.create(place("a", "w1"))
-    cluster.create(place("b", "w2"))
+    create(cluster, place("a", "w1"))
+    create(cluster, place("b", "w2"))
 
     for name, node_id in ("a", "w2"), ("b", "w1"):
-        version = cluster.service(name).meta.version_index
+        version = get_service(cluster, name).meta.version_index
         cluster.call(update_service(cluster.env, name, version, place(name, node_id)))
     cluster.wait(30)
 
-    assert [task.node_id for name in "ab" for task in cluster.running(name)] == node_ids
+    assert [task.node_id for name in "ab" for task in list_running(cluster, name)] == node_ids
     assert take_early_stops(cluster) == (["a", "b"] if level is CompatibilityLevel.V0_3 else [])
 
 
-def test_older_level_stops_a_service_by_a_constraint_that_no_node_meets(cluster: Operator) -> None:
+def test_older_level_stops_a_service_by_a_constraint_that_no_node_meets(cluster: Cluster) -> None:
     cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
-    cluster.create(spec(replicas(1)))
+    create(cluster, spec(replicas(1)))
 
-    cluster.update(spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
+    update(cluster, spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
     cluster.wait(15)
 
-    assert (cluster.running(), take_early_stops(cluster)) == ([], ["web"])
+    assert (list_running(cluster), take_early_stops(cluster)) == ([], ["web"])
 
 
-def test_older_level_stops_no_task_for_a_passing_fault(cluster: Operator) -> None:
+def test_older_level_stops_no_task_for_a_passing_fault(cluster: Cluster) -> None:
     cluster.call(set_level(cluster.env, CompatibilityLevel.V0_3))
-    cluster.create(spec(replicas(1), Placement=ON_W1))
+    create(cluster, spec(replicas(1), Placement=ON_W1))
     cluster.call(cluster.leader.change_node("w1", mark_paused))
 
     update_image(cluster)

@@ -19,8 +19,9 @@ from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
+from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME
-from tests.stateful.drains import HOST_PORT, PORT, VOLUME, Operator
+from tests.stateful.drains import HOST_PORT, PORT, VOLUME, get_service, list_running
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
@@ -35,7 +36,7 @@ SHARED = VolumeOptions(Labels={"skep.volume": "shared"})
 HTTP = {"skep.http.port": "80"}
 
 
-class Shop(Operator):
+class Shop(Cluster):
     """A cluster with the stack shop."""
 
     repository = "shop"
@@ -55,7 +56,9 @@ class Shop(Operator):
         self.call(roll_back_stack(self.env, "shop", StackRollbackRequest(**options), SYSTEM))
 
     def list_images(self) -> list[str]:
-        serving = (task for task in self.running("shop_web") if task.desired_state is S.RUNNING)
+        serving = (
+            task for task in list_running(self, "shop_web") if task.desired_state is S.RUNNING
+        )
         return [task.spec.ContainerSpec.Image for task in serving]
 
     def has_gap(self, seconds: int = 30) -> bool:
@@ -186,13 +189,13 @@ def test_default_order_stops_first_if_no_node_has_room(shop: Shop) -> None:
 def test_service_update_keeps_the_default_order_and_waits_for_the_port(shop: Shop) -> None:
     shop.deploy("1", replace(WEB, UpdateConfig=UpdateConfig(Parallelism=1)))
     shop.wait(10)
-    service = shop.service("shop_web")
+    service = get_service(shop, "shop_web")
 
     changed = with_container(service.spec, Image="shop:2")
     shop.call(update_service(shop.env, service.id, service.meta.version_index, changed))
 
     assert (shop.has_gap(5), shop.list_images()) == (False, ["shop:2"])
-    assert PORT_TIMEOUT_LABEL in shop.running("shop_web")[0].service_labels
+    assert PORT_TIMEOUT_LABEL in list_running(shop, "shop_web")[0].service_labels
 
 
 @pytest.mark.slow_cases
@@ -205,7 +208,7 @@ def test_immediate_rollback_replaces_all_slots_at_once(shop: Shop, defaults: Sta
     shop.wait(10)
     shop.deploy("2", web)
     shop.wait(20)
-    bad = shop.running("shop_web")
+    bad = list_running(shop, "shop_web")
 
     shop.roll_back(Immediate=True)
 
@@ -232,7 +235,7 @@ def test_streams_are_awaited_in_old_stacks_updates_or_by_the_label(
     results = []
 
     for replace_tasks in (lambda: shop.deploy("2", web), shop.roll_back):
-        (old,) = shop.running("shop_web")
+        (old,) = list_running(shop, "shop_web")
         replace_tasks()
         shop.wait(10)
         results.append(compute_drain_policy(shop.view, old.id).waits_for_streams)
@@ -256,7 +259,7 @@ def test_open_request_prolongs_no_outage_unless_the_label_asks(
     web = replace(WEB, Labels=labels, UpdateConfig=UpdateConfig(Order=order))
     shop.deploy("1", web)
     shop.wait(10)
-    (old,) = shop.running("shop_web")
+    (old,) = list_running(shop, "shop_web")
     timeouts_s = []
 
     shop.deploy("2", web)
@@ -272,7 +275,7 @@ def test_streams_are_awaited_in_a_rollback_at_an_older_level(shop: Shop) -> None
     for version in "12":
         shop.deploy(version, replace(WEB, Labels=HTTP), Defaults=StackDefaults.V0_3)
         shop.wait(10)
-    (old,) = shop.running("shop_web")
+    (old,) = list_running(shop, "shop_web")
 
     shop.roll_back()
     shop.wait(10)

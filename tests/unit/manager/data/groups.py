@@ -17,7 +17,7 @@ from skep.api.types.tasks import Placement, TaskState
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.agent import Agent
 from tests.unit.manager.data.restores.world import Nodes, Restores
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume
 
 ROWS = {1: "shop_rows", 2: "shop_rows-2", 3: "shop_rows-3"}
 DAMAGED = "damaged"
@@ -82,7 +82,7 @@ class Groups(Restores):
         self.leader._spawn(SwitchoverLoop(self.leader.store, self.clock, self.nodes.open).run())
 
     def home(self, slot):
-        return self.homes[f"shop_db.{slot}"]
+        return get_homes(self)[f"shop_db.{slot}"]
 
     @property
     def rows(self):

@@ -10,7 +10,7 @@ from skep.api.types import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.data.trials.world import YEARLY, TrialShop
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, change_node_spec
 from tests.unit.manager.stacks.harness import stack
 
 NAMES = [f"rows{n}" for n in range(8)]
@@ -56,7 +56,7 @@ def test_status_reads_only_the_services_of_each_failed_trial(shop):
 
 def test_scope_plans_one_trial_in_each_round_even_if_none_can_start(shop):
     deploy(shop, schedule=YEARLY)
-    shop.change_node("w1", Availability=NodeAvailability.PAUSE)
+    change_node_spec(shop, "w1", Availability=NodeAvailability.PAUSE)
     shop.finish(shop.start_backups(*NAMES))
     before = sum(record.trial is not None for record in shop.view.volume_backups)
 

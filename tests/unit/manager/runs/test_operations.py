@@ -43,367 +43,371 @@ JOB = {"Mode": {"ReplicatedJob": {}}}
 YEARLY = labels({"skep.schedule": "0 3 1 1 *"})
 
 
-class Runs(Teams):
-    """The simulated cluster, with the operations of `skep run` on one service."""
+def create_web(teams, *changes):
+    teams.create("root", WEB, IN_SHOP, *changes)
+    teams.wait(2)
 
-    def add(self, *changes):
-        self.create("root", WEB, IN_SHOP, *changes)
-        self.wait(2)
 
-    def edit(self, *changes, **options):
-        self.change("root", WEB, *changes, **options)
-        self.wait(2)
+def update_web(teams, *changes, **options):
+    teams.change("root", WEB, *changes, **options)
+    teams.wait(2)
 
-    def list_replicas(self):
-        return sorted(live_tasks(self.view, self.find(WEB)), key=lambda replica: replica.slot)
 
-    def create_one_off(self, user="root", **fields):
-        request = OneOffRequest(**{"Cmd": ["sh"], **fields})
-        created = self.call(operations.create_one_off(self.env_of(user), WEB, request))
-        self.wait(1)
-        return self.view.tasks.require(created.ID)
+def list_replicas(teams):
+    return sorted(live_tasks(teams.view, teams.find(WEB)), key=lambda replica: replica.slot)
 
-    def start_one_off(self, user="root", **fields):
-        created = self.create_one_off(user, **fields)
-        self.call(operations.start_one_off(self.env_of(user), created.id))
-        self.wait(1)
-        return self.view.tasks.require(created.id)
 
-    def renew(self, one_off, seconds=1):
-        """Keep a task for some time, and return its state."""
-        for _ in range(seconds):
-            self.wait(1)
-            status = self.call(operations.renew_one_off(self.env, one_off.id))
-        return status
+def create_one_off(teams, user="root", **fields):
+    request = OneOffRequest(**{"Cmd": ["sh"], **fields})
+    created = teams.call(operations.create_one_off(teams.env_of(user), WEB, request))
+    teams.wait(1)
+    return teams.view.tasks.require(created.ID)
 
-    def is_gone(self, one_off):
-        containers = self.agents[one_off.node_id].containers
-        return one_off.id not in self.view.tasks and one_off.id not in containers
 
-    def report_volume(self, node_id):
-        name = "shop_data"
-        volume = NodeVolume(
-            id=node_volume_id(node_id, name), node_id=node_id, name=name, owner="shop"
-        )
-        self.call(self.env.store.update(lambda tx: tx.node_volumes.create(volume)))
+def start_one_off(teams, user="root", **fields):
+    created = create_one_off(teams, user, **fields)
+    teams.call(operations.start_one_off(teams.env_of(user), created.id))
+    teams.wait(1)
+    return teams.view.tasks.require(created.id)
 
-    def run_job(self, user="root"):
-        return self.call(operations.run_job(self.env_of(user), WEB))
 
-    def get_job_state(self, iteration=None):
-        return operations.inspect_job_run(self.env, WEB, iteration).State
+def renew(teams, one_off, seconds=1):
+    """Keep a task for some time, and return its state."""
+    for _ in range(seconds):
+        teams.wait(1)
+        status = teams.call(operations.renew_one_off(teams.env, one_off.id))
+    return status
+
+
+def is_gone(teams, one_off):
+    containers = teams.agents[one_off.node_id].containers
+    return one_off.id not in teams.view.tasks and one_off.id not in containers
+
+
+def report_volume(teams, node_id):
+    name = "shop_data"
+    volume = NodeVolume(id=node_volume_id(node_id, name), node_id=node_id, name=name, owner="shop")
+    teams.call(teams.env.store.update(lambda tx: tx.node_volumes.create(volume)))
+
+
+def run_job(teams, user="root"):
+    return teams.call(operations.run_job(teams.env_of(user), WEB))
+
+
+def get_job_state(teams, iteration=None):
+    return operations.inspect_job_run(teams.env, WEB, iteration).State
 
 
 @pytest.fixture
-def runs():
-    cluster = Runs()
-    yield cluster
-    cluster.close()
+def teams():
+    teams = Teams()
+    yield teams
+    teams.close()
 
 
-def test_task_waits_for_its_client_to_attach(runs) -> None:
-    runs.add()
+def test_task_waits_for_its_client_to_attach(teams) -> None:
+    create_web(teams)
 
-    assert runs.renew(runs.create_one_off(), 3).State is TaskState.READY
+    assert renew(teams, create_one_off(teams), 3).State is TaskState.READY
 
 
-def test_task_gets_no_traffic_name_port_or_health_check(runs) -> None:
-    runs.add_network("root", "shop_net", **IN_SHOP)
+def test_task_gets_no_traffic_name_port_or_health_check(teams) -> None:
+    teams.add_network("root", "shop_net", **IN_SHOP)
     route = labels({"skep.http.port": "80", "skep.http.host": "a.shop.test"})
-    runs.add(network("shop_net", "web"), port(8000), port(8001, "host"), route)
-    runs.edit(container(Hostname="shop"))
+    create_web(teams, network("shop_net", "web"), port(8000), port(8001, "host"), route)
+    update_web(teams, container(Hostname="shop"))
 
-    one_off = runs.start_one_off()
+    one_off = start_one_off(teams)
 
     (attachment,) = one_off.networks
-    names = list_dns_names(one_off, attachment.network_id, runs.view.nodes.get(one_off.node_id))
+    names = list_dns_names(one_off, attachment.network_id, teams.view.nodes.get(one_off.node_id))
     assert (one_off.status.State, is_target(one_off)) == (TaskState.RUNNING, False)
     assert (names, one_off.endpoint.Ports) == ((one_off.name, one_off.id[:12]), [])
     assert one_off.spec.ContainerSpec.Healthcheck.Test == ["NONE"]
     assert "skep.http.port" not in one_off.service_labels
 
 
-def test_task_is_no_replica_and_outlasts_an_update(runs) -> None:
-    runs.add(replicas(3), task(Placement={"MaxReplicas": 1}))
-    one_off = runs.start_one_off()
+def test_task_is_no_replica_and_outlasts_an_update(teams) -> None:
+    create_web(teams, replicas(3), task(Placement={"MaxReplicas": 1}))
+    one_off = start_one_off(teams)
 
-    runs.edit(container(Image="v2"))
-    status = runs.renew(one_off, 30)
+    update_web(teams, container(Image="v2"))
+    status = renew(teams, one_off, 30)
 
-    states = [(t.spec.ContainerSpec.Image, t.status.State) for t in runs.list_replicas()]
+    states = [(t.spec.ContainerSpec.Image, t.status.State) for t in list_replicas(teams)]
     assert (states, status.State) == ([("v2", TaskState.RUNNING)] * 3, TaskState.RUNNING)
-    assert runs.find(WEB).update_status.State == "completed"
+    assert teams.find(WEB).update_status.State == "completed"
 
 
-def test_task_needs_no_replica_and_no_dependency_and_is_not_restarted(runs) -> None:
-    runs.add(replicas(0), labels({"skep.depends_on": "shop_missing"}))
-    one_off = runs.start_one_off()
+def test_task_needs_no_replica_and_no_dependency_and_is_not_restarted(teams) -> None:
+    create_web(teams, replicas(0), labels({"skep.depends_on": "shop_missing"}))
+    one_off = start_one_off(teams)
     assert one_off.status.State is TaskState.RUNNING
 
-    runs.agents[one_off.node_id].kill_all()
-    runs.renew(one_off, 10)
+    teams.agents[one_off.node_id].kill_all()
+    renew(teams, one_off, 10)
 
-    assert [t.status.State for t in runs.view.tasks] == [TaskState.FAILED]
+    assert [t.status.State for t in teams.view.tasks] == [TaskState.FAILED]
 
 
-def test_task_that_fits_no_node_says_why(runs) -> None:
-    runs.add(task(Placement={"Constraints": ["node.labels.gpu==yes"]}))
+def test_task_that_fits_no_node_says_why(teams) -> None:
+    create_web(teams, task(Placement={"Constraints": ["node.labels.gpu==yes"]}))
 
-    assert "constraints not satisfied" in runs.renew(runs.create_one_off()).Err
+    assert "constraints not satisfied" in renew(teams, create_one_off(teams)).Err
 
 
 @pytest.mark.parametrize(
     "fields", [{"Cmd": []}, {"Env": ["A"]}, {"WorkingDir": "a"}, {"Slot": "2"}, {"Slot": "nowhere"}]
 )
-def test_invalid_request_creates_nothing(runs, fields) -> None:
-    runs.add()
+def test_invalid_request_creates_nothing(teams, fields) -> None:
+    create_web(teams)
 
     with pytest.raises(InvalidArgument):
-        runs.create_one_off(**fields)
+        create_one_off(teams, **fields)
 
-    assert len(runs.view.tasks) == 1
+    assert len(teams.view.tasks) == 1
 
 
-def test_replica_cannot_be_removed_as_a_one_off(runs) -> None:
-    runs.add()
+def test_replica_cannot_be_removed_as_a_one_off(teams) -> None:
+    create_web(teams)
 
     with pytest.raises(InvalidArgument, match="not a one-off task"):
-        runs.call(operations.remove_one_off(runs.env, runs.list_replicas()[0].id))
+        teams.call(operations.remove_one_off(teams.env, list_replicas(teams)[0].id))
 
 
-def test_old_node_is_refused_piped_input(runs) -> None:
-    runs.add()
-    one_off = runs.create_one_off(OpenStdin=True)
-    node = runs.view.nodes.require(one_off.node_id)
+def test_old_node_is_refused_piped_input(teams) -> None:
+    create_web(teams)
+    one_off = create_one_off(teams, OpenStdin=True)
+    node = teams.view.nodes.require(one_off.node_id)
     engine = replace(node.description.Engine, EngineVersion="0.3.0")
 
     with pytest.raises(Conflict, match="cannot pipe input"):
         check_node(one_off, replace(node, description=replace(node.description, Engine=engine)))
 
 
-def test_task_runs_on_the_claim_of_its_slot_also_without_replicas(runs) -> None:
-    runs.add(replicas(2), *STATEFUL)
-    node_id = runs.list_replicas()[1].node_id
+def test_task_runs_on_the_claim_of_its_slot_also_without_replicas(teams) -> None:
+    create_web(teams, replicas(2), *STATEFUL)
+    node_id = list_replicas(teams)[1].node_id
     with pytest.raises(InvalidArgument, match=r"name one, as in shop_web\.1"):
-        runs.create_one_off()
-    runs.edit(replicas(0))
+        create_one_off(teams)
+    update_web(teams, replicas(0))
 
-    one_off = runs.start_one_off(Slot="2")
+    one_off = start_one_off(teams, Slot="2")
 
     assert (one_off.node_id, one_off.slot) == (node_id, 2)
     assert one_off.service_labels[CLAIMED_VOLUMES_LABEL] == "shop_data2"
 
 
-def test_task_never_leaves_data_that_is_out_of_reach(runs) -> None:
-    runs.add(*STATEFUL)
-    runs.cut_off(runs.list_replicas()[0].node_id, loses_power=True)
-    runs.wait(30)
+def test_task_never_leaves_data_that_is_out_of_reach(teams) -> None:
+    create_web(teams, *STATEFUL)
+    teams.cut_off(list_replicas(teams)[0].node_id, loses_power=True)
+    teams.wait(30)
 
     with pytest.raises(Conflict, match=r"is on node host-.*, which is down"):
-        runs.create_one_off()
+        create_one_off(teams)
 
 
-def test_task_runs_where_a_crashing_service_last_ran(runs) -> None:
-    runs.add(DATA, task(RestartPolicy={"Condition": "none"}))
-    node_id = runs.list_replicas()[0].node_id
-    runs.agents[node_id].kill_all()
-    runs.wait(2)
+def test_task_runs_where_a_crashing_service_last_ran(teams) -> None:
+    create_web(teams, DATA, task(RestartPolicy={"Condition": "none"}))
+    node_id = list_replicas(teams)[0].node_id
+    teams.agents[node_id].kill_all()
+    teams.wait(2)
 
-    assert [runs.start_one_off().node_id for _ in range(3)] == [node_id] * 3
+    assert [start_one_off(teams).node_id for _ in range(3)] == [node_id] * 3
 
 
-def test_task_finds_a_reported_volume_and_does_not_guess_between_two(runs) -> None:
-    first, second, third = runs.agents
-    runs.add(DATA, replicas(0))
-    runs.report_volume(third)
-    assert runs.create_one_off().node_id == third
+def test_task_finds_a_reported_volume_and_does_not_guess_between_two(teams) -> None:
+    first, second, third = teams.agents
+    create_web(teams, DATA, replicas(0))
+    report_volume(teams, third)
+    assert create_one_off(teams).node_id == third
 
-    runs.report_volume(second)
+    report_volume(teams, second)
 
     with pytest.raises(Conflict, match="name the node"):
-        runs.create_one_off()
+        create_one_off(teams)
     with pytest.raises(Conflict, match="does not have the volume shop_data"):
-        runs.create_one_off(Slot=f"host-{first}")
-    assert runs.create_one_off(Slot=f"host-{second}").node_id == second
+        create_one_off(teams, Slot=f"host-{first}")
+    assert create_one_off(teams, Slot=f"host-{second}").node_id == second
 
 
-def test_removed_task_is_stopped_and_deleted(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_removed_task_is_stopped_and_deleted(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
 
-    runs.call(operations.remove_one_off(runs.env, one_off.id))
-    runs.wait(1)
+    teams.call(operations.remove_one_off(teams.env, one_off.id))
+    teams.wait(1)
 
-    assert runs.is_gone(one_off)
+    assert is_gone(teams, one_off)
 
 
 @pytest.mark.parametrize("has_new_leader", [False, True])
-def test_task_lives_as_long_as_its_client(runs, has_new_leader) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_task_lives_as_long_as_its_client(teams, has_new_leader) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
     if has_new_leader:
-        runs.replace_leader(2 * LEASE_S, from_snapshot=True)
-    assert runs.renew(one_off, 45).State is TaskState.RUNNING
+        teams.replace_leader(2 * LEASE_S, from_snapshot=True)
+    assert renew(teams, one_off, 45).State is TaskState.RUNNING
     if has_new_leader:
-        runs.replace_leader(1, from_snapshot=False)
+        teams.replace_leader(1, from_snapshot=False)
 
-    runs.wait(LEASE_S + 3)
+    teams.wait(LEASE_S + 3)
 
-    assert runs.is_gone(one_off)
+    assert is_gone(teams, one_off)
 
 
-def test_client_learns_of_a_lost_node_which_removes_the_container_on_its_return(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
-    runs.cut_off(one_off.node_id, loses_power=False)
+def test_client_learns_of_a_lost_node_which_removes_the_container_on_its_return(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
+    teams.cut_off(one_off.node_id, loses_power=False)
 
-    status = runs.renew(one_off, 30)
-    runs.wait(LEASE_S + 3)
+    status = renew(teams, one_off, 30)
+    teams.wait(LEASE_S + 3)
 
     assert (status.State, status.ExitCode) == (TaskState.SHUTDOWN, None)
     assert status.Err == f"node {status.Node} is down: {UNKNOWN_OUTCOME}"
-    assert one_off.id not in runs.view.tasks
-    runs.reconnect(one_off.node_id)
-    runs.wait(2)
-    assert runs.is_gone(one_off)
+    assert one_off.id not in teams.view.tasks
+    teams.reconnect(one_off.node_id)
+    teams.wait(2)
+    assert is_gone(teams, one_off)
 
 
-def test_task_ends_with_its_service(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_task_ends_with_its_service(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
 
-    runs.call(remove_service(runs.env, WEB))
+    teams.call(remove_service(teams.env, WEB))
 
-    assert runs.renew(one_off, 3).Err == "service shop_web was removed"
-    assert (len(runs.view.services), runs.renew(one_off).State) == (0, TaskState.SHUTDOWN)
-
-
-def test_task_does_not_keep_a_network_that_its_service_has_left(runs) -> None:
-    runs.add_network("root", "shop_net", **IN_SHOP)
-    runs.add(network("shop_net"))
-    one_off = runs.start_one_off()
-    runs.edit(IN_SHOP, is_whole=True)
-    runs.renew(one_off, 10)
-
-    runs.call(remove_network(runs.env, "shop_net"))
-
-    assert runs.renew(one_off, 3).Err == "one of its networks was removed"
+    assert renew(teams, one_off, 3).Err == "service shop_web was removed"
+    assert (len(teams.view.services), renew(teams, one_off).State) == (0, TaskState.SHUTDOWN)
 
 
-def test_plan_of_a_drain_does_not_move_the_task(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_task_does_not_keep_a_network_that_its_service_has_left(teams) -> None:
+    teams.add_network("root", "shop_net", **IN_SHOP)
+    create_web(teams, network("shop_net"))
+    one_off = start_one_off(teams)
+    update_web(teams, IN_SHOP, is_whole=True)
+    renew(teams, one_off, 10)
 
-    plan = build_plan(runs.view, [one_off.node_id], DrainRequest(), runs.env.store.now_ns())
+    teams.call(remove_network(teams.env, "shop_net"))
+
+    assert renew(teams, one_off, 3).Err == "one of its networks was removed"
+
+
+def test_plan_of_a_drain_does_not_move_the_task(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
+
+    plan = build_plan(teams.view, [one_off.node_id], DrainRequest(), teams.env.store.now_ns())
 
     (move,) = (move for move in plan.Moves if one_off.id == move.ID)
     assert (move.To, move.Reason) == ("", "the one-off task may finish until the deadline")
     assert (len(plan.Moves), plan.Hazards) == (2, [])
 
 
-def test_task_is_in_the_list_of_its_node_only(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_task_is_in_the_list_of_its_node_only(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
 
     def list_slots(name, value):
-        page = runs.call(list_tasks(runs.env, Filters({name: (value,)})))
+        page = teams.call(list_tasks(teams.env, Filters({name: (value,)})))
         return sorted(listed.Slot for listed in page.items)
 
     assert list_slots("node", one_off.node_id) == [0, 1]
     assert list_slots("service", WEB) == list_slots("label", f"{NAMESPACE_LABEL}=shop") == [1]
 
 
-def test_drain_waits_for_the_task_until_its_deadline(runs) -> None:
-    runs.add()
-    one_off = runs.start_one_off()
+def test_drain_waits_for_the_task_until_its_deadline(teams) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams)
 
-    runs.call(drain_node(runs.env, one_off.node_id, DrainRequest(Deadline=15 * 10**9)))
+    teams.call(drain_node(teams.env, one_off.node_id, DrainRequest(Deadline=15 * 10**9)))
 
-    assert runs.renew(one_off, 10).State is TaskState.RUNNING
-    assert runs.renew(one_off, 10).Err.endswith("was drained")
-    assert runs.view.nodes.require(one_off.node_id).drain.forced == [one_off.name]
+    assert renew(teams, one_off, 10).State is TaskState.RUNNING
+    assert renew(teams, one_off, 10).Err.endswith("was drained")
+    assert teams.view.nodes.require(one_off.node_id).drain.forced == [one_off.name]
 
 
 @pytest.mark.parametrize("user", ["olga", "bob"])
-def test_task_needs_the_right_to_exec_in_its_scope(runs, user) -> None:
-    runs.add()
-    one_off = runs.start_one_off("alice")
+def test_task_needs_the_right_to_exec_in_its_scope(teams, user) -> None:
+    create_web(teams)
+    one_off = start_one_off(teams, "alice")
 
     with refused("exec"):
-        runs.create_one_off(user)
+        create_one_off(teams, user)
     with refused("exec"):
-        runs.call(operations.remove_one_off(runs.env_of(user), one_off.id))
+        teams.call(operations.remove_one_off(teams.env_of(user), one_off.id))
 
 
-def test_task_needs_the_entitlements_of_its_service(runs) -> None:
-    runs.add(container(CapabilityAdd=["CAP_SYS_ADMIN"]))
+def test_task_needs_the_entitlements_of_its_service(teams) -> None:
+    create_web(teams, container(CapabilityAdd=["CAP_SYS_ADMIN"]))
 
     with refused("entitlement"):
-        runs.create_one_off("alice")
-    assert runs.start_one_off("erin").status.State is TaskState.RUNNING
+        create_one_off(teams, "alice")
+    assert start_one_off(teams, "erin").status.State is TaskState.RUNNING
 
 
-def test_tasks_count_towards_the_quota(runs) -> None:
-    runs.apply(Quota=Quota(Tasks=2))
-    runs.add()
-    runs.start_one_off("alice")
+def test_tasks_count_towards_the_quota(teams) -> None:
+    teams.apply(Quota=Quota(Tasks=2))
+    create_web(teams)
+    start_one_off(teams, "alice")
 
     with refused("would use 3 tasks, but its quota allows 2"):
-        runs.create_one_off("alice")
+        create_one_off(teams, "alice")
 
 
-def test_operator_runs_a_scheduled_job_without_changing_its_spec(runs) -> None:
-    runs.add(JOB, YEARLY)
-    before = runs.find(WEB)
+def test_operator_runs_a_scheduled_job_without_changing_its_spec(teams) -> None:
+    create_web(teams, JOB, YEARLY)
+    before = teams.find(WEB)
 
-    iteration = runs.run_job("olga").Iteration
-    assert runs.get_job_state() is JobRunState.RUNNING
-    runs.wait(5)
+    iteration = run_job(teams, "olga").Iteration
+    assert get_job_state(teams) is JobRunState.RUNNING
+    teams.wait(5)
 
-    after = runs.find(WEB)
-    assert (runs.get_job_state(), after.job.iteration) == (JobRunState.COMPLETE, iteration)
+    after = teams.find(WEB)
+    assert (get_job_state(teams), after.job.iteration) == (JobRunState.COMPLETE, iteration)
     assert (after.spec, after.spec_version) == (before.spec, before.spec_version)
     assert after.job.considered_ns == (before.job.considered_ns or before.job.started_ns)
 
 
 @pytest.mark.parametrize("changes", [(JOB, YEARLY), (JOB,), ({"Mode": {"GlobalJob": {}}},)])
-def test_running_job_refuses_another_run(runs, changes) -> None:
-    runs.add(*changes)
-    runs.wait(5)
-    runs.run_job()
+def test_running_job_refuses_another_run(teams, changes) -> None:
+    create_web(teams, *changes)
+    teams.wait(5)
+    run_job(teams)
 
     with pytest.raises(Conflict, match="still running"):
-        runs.run_job()
-    runs.wait(5)
-    assert runs.get_job_state() is JobRunState.COMPLETE
+        run_job(teams)
+    teams.wait(5)
+    assert get_job_state(teams) is JobRunState.COMPLETE
 
 
-def test_overlap_policy_replaces_or_awaits_the_current_run(runs) -> None:
-    runs.add(JOB, YEARLY, labels({"skep.schedule.overlap": "replace"}))
-    first = runs.run_job().Iteration
-    runs.wait(1)
+def test_overlap_policy_replaces_or_awaits_the_current_run(teams) -> None:
+    create_web(teams, JOB, YEARLY, labels({"skep.schedule.overlap": "replace"}))
+    first = run_job(teams).Iteration
+    teams.wait(1)
 
-    assert (runs.run_job().Iteration, runs.get_job_state(first)) == (first + 1, "replaced")
-    runs.change("root", WEB, labels({"skep.schedule.overlap": "wait"}))
-    assert runs.run_job().MustWait
+    assert (run_job(teams).Iteration, get_job_state(teams, first)) == (first + 1, "replaced")
+    teams.change("root", WEB, labels({"skep.schedule.overlap": "wait"}))
+    assert run_job(teams).MustWait
 
 
 @pytest.mark.parametrize(
     ("policy", "state"),
     [({"Condition": "none"}, "failed"), ({"MaxAttempts": 2}, "failed"), ({}, "retrying")],
 )
-def test_failed_run_has_a_result_whatever_its_restart_policy(runs, policy, state) -> None:
-    runs.crashing_images.add("v1")
-    runs.add(JOB, YEARLY, task(RestartPolicy=policy))
+def test_failed_run_has_a_result_whatever_its_restart_policy(teams, policy, state) -> None:
+    teams.crashing_images.add("v1")
+    create_web(teams, JOB, YEARLY, task(RestartPolicy=policy))
 
-    runs.run_job()
-    runs.wait(30)
+    run_job(teams)
+    teams.wait(30)
 
-    assert runs.get_job_state() == state
+    assert get_job_state(teams) == state
 
 
-def test_service_that_is_no_job_needs_a_command(runs) -> None:
-    runs.add()
+def test_service_that_is_no_job_needs_a_command(teams) -> None:
+    create_web(teams)
 
     with pytest.raises(InvalidArgument, match="not a job"):
-        runs.run_job()
+        run_job(teams)

@@ -22,14 +22,20 @@ from skep.api.access.principal import SYSTEM
 from skep.api.types.contents import ContentVersion
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackDefaults
-from tests.unit.manager.secrets.sealed.harness import SealedShop, to_file
-from tests.unit.manager.stacks.harness import BROKEN, service, stack
+from tests.unit.manager.secrets.sealed.harness import (
+    deploy_sealed,
+    get_key_data,
+    get_key_variables,
+    seal,
+    to_file,
+)
+from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 from tests.unit.manager.stacks.releases import app
 
 
 @pytest.fixture
 def shop():
-    with closing(SealedShop()) as cluster:
+    with closing(Shop()) as cluster:
         yield cluster
 
 
@@ -47,128 +53,128 @@ def test_sealing_the_deployed_env_file_restarts_nothing(shop):
     shop.deploy(stack(service("web", secrets=("shop_key",)), key=b"# c\r\nB='b'\r\nA=a$B\r\n"))
     version = shop.get("web").spec_version
 
-    shop.release(shop.seal(A="ab", B="b"))
+    deploy_sealed(shop, seal(shop, A="ab", B="b"))
 
-    assert shop.release(shop.seal(B="b", A="ab")).IsUnchanged
+    assert deploy_sealed(shop, seal(shop, B="b", A="ab")).IsUnchanged
     assert (len(shop.secrets), shop.get("web").spec_version) == (1, version)
 
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("defaults", [*StackDefaults])
 def test_reverted_file_deploys_its_code_and_keeps_the_present_value(shop, defaults):
-    shop.release(old := shop.seal(b"old"), Defaults=defaults)
-    shop.release(shop.seal(b"new"))
+    deploy_sealed(shop, old := seal(shop, b"old"), Defaults=defaults)
+    deploy_sealed(shop, seal(shop, b"new"))
 
-    [hazard] = shop.release(old, "v2").Hazards
+    [hazard] = deploy_sealed(shop, old, "v2").Hazards
 
-    assert (shop.data, shop.images) == (b"new", {"web": ["v2", "v2"]})
+    assert (get_key_data(shop), shop.images) == (b"new", {"web": ["v2", "v2"]})
     assert hazard.Remedy.startswith("seal the present value")
-    shop.release(old, "v2", RestoreSecrets=True)
-    assert shop.data == b"old"
+    deploy_sealed(shop, old, "v2", RestoreSecrets=True)
+    assert get_key_data(shop) == b"old"
 
 
 @pytest.mark.parametrize(
     "edits", [1, pytest.param(MAX_REMOVED_VALUES + 20, marks=pytest.mark.slow)]
 )
 def test_one_reverted_line_is_refused_even_after_its_version_is_removed(shop, edits):
-    old = shop.seal(DOOR="sesame")
-    shop.release(old | shop.seal(OTHER="first"))
+    old = seal(shop, DOOR="sesame")
+    deploy_sealed(shop, old | seal(shop, OTHER="first"))
     for number in range(edits):
-        shop.release(lines := shop.seal(DOOR="barley", OTHER=f"v{number}"))
+        deploy_sealed(shop, lines := seal(shop, DOOR="barley", OTHER=f"v{number}"))
     shop.wait(2 * REMOVAL_GRACE_S)
     assert any(b"sesame" in data for data in shop.secrets) == (edits == 1)
 
-    for line in (old, shop.seal(DOOR="sesame")):
+    for line in (old, seal(shop, DOOR="sesame")):
         with refuses_door():
-            shop.release(lines | line)
+            deploy_sealed(shop, lines | line)
 
 
 def test_reverted_setting_is_deployed(shop):
-    shop.release(old := shop.seal(DOOR="sesame", LOG_LEVEL="info"))
-    shop.release(old | shop.seal(LOG_LEVEL="debug"))
+    deploy_sealed(shop, old := seal(shop, DOOR="sesame", LOG_LEVEL="info"))
+    deploy_sealed(shop, old | seal(shop, LOG_LEVEL="debug"))
 
-    shop.release(old)
+    deploy_sealed(shop, old)
 
-    assert shop.variables["LOG_LEVEL"] == "info"
+    assert get_key_variables(shop)["LOG_LEVEL"] == "info"
 
 
 def test_rotated_variable_stays_until_it_is_sealed_too(shop):
-    shop.release(lines := shop.seal(DOOR="sesame", OTHER="a"))
+    deploy_sealed(shop, lines := seal(shop, DOOR="sesame", OTHER="a"))
     rotate(shop, "DOOR", "bar ley")
 
-    assert shop.release(lines).Changes == []
+    assert deploy_sealed(shop, lines).Changes == []
     with refuses_door():
-        shop.release(lines | shop.seal(OTHER="b"))
-    response = shop.release(lines | shop.seal(DOOR="bar ley"))
+        deploy_sealed(shop, lines | seal(shop, OTHER="b"))
+    response = deploy_sealed(shop, lines | seal(shop, DOOR="bar ley"))
     assert (response.Changes, response.Hazards) == ([], [])
 
 
 def test_failed_rotation_of_one_variable_excuses_no_other(shop):
-    shop.release(old := shop.seal(DOOR="sesame", OTHER="a"))
-    shop.release(new := old | shop.seal(DOOR="barley"))
+    deploy_sealed(shop, old := seal(shop, DOOR="sesame", OTHER="a"))
+    deploy_sealed(shop, new := old | seal(shop, DOOR="barley"))
     rotate(shop, "OTHER", "wrong")
     web = shop.get("web")
     shop.call(roll_back_service(shop.env, web.id, web.meta.version_index))
     shop.wait(60)
 
     with refuses_door():
-        shop.release(old | shop.seal(THIRD="c"))
-    shop.release(new | shop.seal(THIRD="c"))
-    assert shop.variables == {"DOOR": "barley", "OTHER": "a", "THIRD": "c"}
+        deploy_sealed(shop, old | seal(shop, THIRD="c"))
+    deploy_sealed(shop, new | seal(shop, THIRD="c"))
+    assert get_key_variables(shop) == {"DOOR": "barley", "OTHER": "a", "THIRD": "c"}
 
 
 def test_failed_deploy_can_be_reverted_or_repeated(shop):
-    shop.release(old := shop.seal(DOOR="sesame"))
-    shop.release(new := shop.seal(DOOR="barley"), BROKEN)
+    deploy_sealed(shop, old := seal(shop, DOOR="sesame"))
+    deploy_sealed(shop, new := seal(shop, DOOR="barley"), BROKEN)
 
-    shop.release(old | shop.seal(OTHER="a"))
-    assert shop.variables["DOOR"] == "sesame"
-    shop.release(new | shop.seal(OTHER="a"))
-    assert shop.variables["DOOR"] == "barley"
+    deploy_sealed(shop, old | seal(shop, OTHER="a"))
+    assert get_key_variables(shop)["DOOR"] == "sesame"
+    deploy_sealed(shop, new | seal(shop, OTHER="a"))
+    assert get_key_variables(shop)["DOOR"] == "barley"
 
 
 def test_rollback_keeps_the_present_value_and_needs_no_key(shop):
     [key] = shop.call(rotate_key(shop.env))
-    shop.release(shop.seal(DOOR="sesame"))
-    shop.release(shop.seal(DOOR="barley"), "v2")
+    deploy_sealed(shop, seal(shop, DOOR="sesame"))
+    deploy_sealed(shop, seal(shop, DOOR="barley"), "v2")
     shop.call(rotate_key(shop.env))
     shop.call(retire_key(shop.env, key.ID))
 
-    assert (shop.roll_back(), shop.variables) == (DeployState.DEPLOYED, {"DOOR": "barley"})
+    assert (shop.roll_back(), get_key_variables(shop)) == (DeployState.DEPLOYED, {"DOOR": "barley"})
 
 
 def test_after_a_secrets_rollback_either_line_deploys(shop):
-    shop.release(old := shop.seal(DOOR="sesame"))
-    shop.release(new := shop.seal(DOOR="barley"))
+    deploy_sealed(shop, old := seal(shop, DOOR="sesame"))
+    deploy_sealed(shop, new := seal(shop, DOOR="barley"))
     shop.call(roll_back_secret_or_config(shop.env, SECRET, "shop_key", 0, SYSTEM))
     shop.wait(60)
 
-    assert shop.release(old).Hazards == []
-    shop.release(new)
-    assert shop.variables == {"DOOR": "barley"}
+    assert deploy_sealed(shop, old).Hazards == []
+    deploy_sealed(shop, new)
+    assert get_key_variables(shop) == {"DOOR": "barley"}
 
 
 def test_pruned_secret_returns_only_with_its_last_value(shop):
-    shop.release(old := shop.seal(b"old"))
-    shop.release(new := shop.seal(b"new"))
+    deploy_sealed(shop, old := seal(shop, b"old"))
+    deploy_sealed(shop, new := seal(shop, b"new"))
     shop.deploy(stack(service("web")), Prune=True)
 
     with pytest.raises(StackRefused, match="replaced before the secret was removed"):
-        shop.release(old)
-    shop.release(new)
-    assert shop.data == b"new"
+        deploy_sealed(shop, old)
+    deploy_sealed(shop, new)
+    assert get_key_data(shop) == b"new"
 
 
 @pytest.mark.parametrize("target", ["shop", "shop-new"])
 def test_revoked_line_returns_by_no_flag_and_in_no_new_stack(shop, target):
-    shop.release(shop.seal(DOOR="sesame", OTHER="a"))
-    shop.release(shop.seal(DOOR="barley", OTHER="a"))
+    deploy_sealed(shop, seal(shop, DOOR="sesame", OTHER="a"))
+    deploy_sealed(shop, seal(shop, DOOR="barley", OTHER="a"))
     shop.wait(60)
     shop.call(revoke_version(shop.env, "shop_key", 1))
-    lines = shop.seal(stack=target, DOOR="sesame", OTHER="b")
+    lines = seal(shop, stack=target, DOOR="sesame", OTHER="b")
 
     with pytest.raises(StackRefused, match=r"DOOR was revoked.*or a new one$"):
-        shop.release(lines, stack=target, RestoreSecrets=True)
+        deploy_sealed(shop, lines, stack=target, RestoreSecrets=True)
 
 
 @pytest.mark.slow_cases
@@ -180,7 +186,7 @@ def test_opened_value_is_in_no_response_and_leaves_the_revision_with_its_step(sh
     shop.deploy(app("v1"))
     spec = app("v2", db=BROKEN if end == "failure" else "db2")
     spec = replace(spec, Secrets=[SecretSpec(Name="shop_key")])
-    sealed = [to_file(shop.seal(DOOR="sesame"))]
+    sealed = [to_file(seal(shop, DOOR="sesame"))]
 
     responses = shop.plan(spec, SealedSecrets=sealed), shop.start(spec, SealedSecrets=sealed)
 

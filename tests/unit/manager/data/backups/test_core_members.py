@@ -20,7 +20,7 @@ from tests.unit.manager.data.groups import (
     group,
     groups_fixture,  # noqa: F401 - a fixture
 )
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, release_claims, volume
 
 HOOK = {"skep.backup.before": "checkpoint"}
 
@@ -89,7 +89,7 @@ def test_backup_runs_while_the_first_member_clones(groups):
 
 def test_backup_runs_while_the_first_member_has_no_node(groups):
     groups.lose(lost := groups.home(1))
-    groups.release("shop_db.1")
+    release_claims(groups, "shop_db.1")
     groups.agents[lost].disk.volumes.clear()
     groups.report_all()
 

@@ -14,7 +14,12 @@ from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpVolume, CheckRepository, OpenRepository
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.data.backups.world import backup, env_file, volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    get_homes,
+    list_running_nodes,
+    report_volumes,
+)
 from tests.unit.manager.stacks.harness import stack
 
 DUMP = {"dump": "pg_dump", "load": "psql"}
@@ -45,8 +50,8 @@ def test_commands_run_in_the_replica_that_has_the_volume(shop):
 
 def test_dump_fails_without_a_healthy_task(shop):
     shop.deploy(stack(app("db", volume("pg", **DUMP))))
-    shop.agents[shop.homes["pg"]].disk.volumes.clear()
-    shop.agents[shop.homes["pg"]].kill_all()
+    shop.agents[get_homes(shop)["pg"]].disk.volumes.clear()
+    shop.agents[get_homes(shop)["pg"]].kill_all()
     shop.wait(1)
 
     operation = shop.back_up("pg")
@@ -75,7 +80,12 @@ def test_stop_follows_a_warm_up_and_ends_also_after_a_failure(shop, error):
 
     def observe(step):
         if isinstance(step, BackUpVolume):
-            seen.append((step.IsWarmUp, len(shop.list_nodes("db") + shop.list_nodes("worker"))))
+            seen.append(
+                (
+                    step.IsWarmUp,
+                    len(list_running_nodes(shop, "db") + list_running_nodes(shop, "worker")),
+                )
+            )
             shop.restic.errors[BackUpVolume] = "" if step.IsWarmUp else error
 
     shop.restic.on_step = observe
@@ -85,7 +95,11 @@ def test_stop_follows_a_warm_up_and_ends_also_after_a_failure(shop, error):
 
     assert seen == [(True, 2), (False, 0)]
     assert operation.phase is (Phase.FAILED if error else Phase.COMPLETED)
-    assert shop.list_nodes("db") == shop.list_nodes("worker") == [shop.homes["pg"]]
+    assert (
+        list_running_nodes(shop, "db")
+        == list_running_nodes(shop, "worker")
+        == [get_homes(shop)["pg"]]
+    )
 
 
 def test_empty_backup_gets_a_note(shop):
@@ -110,8 +124,8 @@ def test_new_leader_neither_loses_nor_doubles_a_backup(shop, after_s):
 
 
 def test_volume_on_several_nodes_is_refused(shop):
-    shop.report("w1", "cache")
-    shop.report("w2", "cache")
+    report_volumes(shop, "w1", "cache")
+    report_volumes(shop, "w2", "cache")
 
     with pytest.raises(Conflict, match="each have their own volume cache"):
         shop.start_backups("cache")

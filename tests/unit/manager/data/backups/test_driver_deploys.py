@@ -10,7 +10,12 @@ from skep.api.types.stacks import DeployState, ServiceState, StackDefaults
 from skep.api.types.volume_steps import BackUpVolume
 from skep.process.times import SECOND_NS
 from tests.unit.manager.data.backups.world import backup, env_file, volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    get_homes,
+    list_running_nodes,
+    report_volumes,
+)
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
@@ -59,7 +64,7 @@ def test_first_deploy_unchanged_deploy_and_rollback_take_no_backup(shop):
 
 def test_new_volume_is_not_backed_up(shop):
     shop.deploy(release("v1"))
-    shop.report(shop.homes["pg"])
+    report_volumes(shop, get_homes(shop)["pg"])
 
     assert shop.deploy(release("v2", volume("logs", "/logs"))) is S.DEPLOYED
     assert [snapshot.Volume for snapshot in shop.restic.snapshots] == ["pg"]
@@ -79,7 +84,7 @@ def test_failed_backup_changes_nothing_until_the_label_is_off(shop):
 
 def test_backup_that_cannot_start_fails_the_deploy(shop):
     shop.deploy(release("v1"), Defaults=StackDefaults.V0_3)
-    shop.report(shop.list_nodes("db")[0])
+    report_volumes(shop, list_running_nodes(shop, "db")[0])
 
     assert shop.deploy(release("v2", stop="true")) is S.ROLLED_BACK
     assert "needs a volume with a home" in shop.revision.Reason

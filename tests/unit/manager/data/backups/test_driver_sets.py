@@ -12,7 +12,7 @@ from skep.api.types.stacks import DeployState
 from skep.api.types.volume_steps import BackUpVolume, BackUpVolumes
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.unit.manager.data.backups.world import backup, volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, get_homes
 from tests.unit.manager.stacks.harness import stack
 
 PG, WAL = volume("pg"), volume("wal", "/wal")
@@ -189,7 +189,7 @@ def test_interrupted_set_with_hooks_is_repeated_as_a_whole(shop):
 
 def test_older_node_gets_a_step_for_each_volume_and_a_warning(shop):
     deploy(shop, before="lock", after="unlock")
-    shop.agents[shop.homes["pg"]].wire_version = 3
+    shop.agents[get_homes(shop)["pg"]].wire_version = 3
     shop.replace_leader(1, from_snapshot=True)
     shop.wait(5)
 

@@ -14,7 +14,7 @@ from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpVolume, CheckRepository, ForgetSnapshots
 from skep.process.times import MINUTE_NS, from_api_time
 from tests.unit.manager.data.backups.world import MINUTELY, S3, backup, volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes, report_volumes
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -79,8 +79,8 @@ def test_cancelled_backup_waits_for_the_next_scheduled_time(shop):
 def test_scheduled_volume_without_a_single_node_gets_a_failure(shop):
     labels = backup(schedule=MINUTELY) | {"skep.stateful": "false"}
     shop.deploy(stack(app("web", volume("files"), count=3, labels=labels)))
-    for node_id in shop.list_nodes("web"):
-        shop.report(node_id)
+    for node_id in list_running_nodes(shop, "web"):
+        report_volumes(shop, node_id)
 
     wait_for_minute(shop)
 

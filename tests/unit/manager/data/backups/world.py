@@ -18,8 +18,6 @@ from skep.process.times import DAY_NS
 from tests.fakes.repositories import FakeRepositories
 from tests.stateful import virtual_time
 from tests.unit.manager.access.admission.harness import Teams
-from tests.unit.manager.orchestrator.claims.world import DataShop
-from tests.unit.manager.stacks.harness import Shop
 
 S3 = "s3:https://s3.test/backups"
 MINUTELY = "* * * * *"
@@ -40,10 +38,8 @@ def volume(name, target="/data", **values):
     return Mount(Type="volume", Source=name, Target=target, VolumeOptions=options)
 
 
-class BackupShop(Teams, DataShop):
+class BackupShop(Teams):
     """The swarm's repository is the secret `backups`."""
-
-    wait = Shop.wait
 
     def __init__(self) -> None:
         super().__init__()

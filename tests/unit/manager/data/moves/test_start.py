@@ -12,16 +12,22 @@ from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import Placement
 from skep.api.types.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
-from tests.unit.manager.orchestrator.claims.world import DataShop, app, volume
-from tests.unit.manager.stacks.harness import stack
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    list_running_nodes,
+    report_volumes,
+    volume,
+)
+from tests.unit.manager.stacks.harness import Shop, stack
 
 PG, UPLOADS, LOGS = volume("pg"), volume("uploads", "/uploads"), volume("logs", "/logs")
 
 
 @pytest.fixture
 def shop():
-    shop = DataShop()
-    shop.volume_nodes = None
+    shop = Shop()
     yield shop
     shop.close()
 
@@ -30,8 +36,8 @@ def deploy(shop, *services, **options):
     """Deploy the services; return the node of the first, and another node."""
     shop.deploy(stack(*services), **options)
     for node_id in NODES:
-        shop.report(node_id)
-    home = shop.list_nodes(services[0].Name.removeprefix("shop_"))[0]
+        report_volumes(shop, node_id)
+    home = list_running_nodes(shop, services[0].Name.removeprefix("shop_"))[0]
     return home, next(node_id for node_id in NODES if node_id != home)
 
 
@@ -54,22 +60,22 @@ def test_slot_moves_without_the_other_slots(shop) -> None:
 
     (move,) = plan(shop, "pg-2")
 
-    assert (move.Volumes, move.SourceNode) == (["pg-2"], f"host-{shop.homes['pg-2']}")
+    assert (move.Volumes, move.SourceNode) == (["pg-2"], f"host-{get_homes(shop)['pg-2']}")
 
 
 def test_slot_needs_room_only_for_itself(shop) -> None:
     spread = Placement(MaxReplicas=1)
     deploy(shop, app("db", volume("pg-{{.Task.Slot}}"), count=2, Placement=spread))
-    (free,) = {*NODES} - {*shop.list_nodes("db")}
+    (free,) = {*NODES} - {*list_running_nodes(shop, "db")}
 
     assert [move.TargetNode for move in plan(shop, "pg-1")] == [f"host-{free}"]
     with pytest.raises(Conflict, match="has no room for the tasks of shop_db"):
-        plan(shop, "pg-1", Node=shop.homes["pg-2"])
+        plan(shop, "pg-1", Node=get_homes(shop)["pg-2"])
 
 
 def test_volume_on_a_node_of_an_older_release_is_found_and_refused(shop) -> None:
     shop.deploy(stack(app("db", PG)), Defaults=StackDefaults.V0_3)
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
     shop.agents[home].wire_version = 2
     shop.agents[home].connect(shop.leader)
     shop.wait(1)
@@ -88,7 +94,7 @@ def test_dry_run_stores_nothing(shop) -> None:
     _, other = deploy(shop, app("db", PG), Defaults=StackDefaults.V0_3)
 
     assert len(plan(shop, "pg", Node=other)) == 1
-    assert (shop.homes, [*shop.view.volume_operations]) == ({}, [])
+    assert (get_homes(shop), [*shop.view.volume_operations]) == ({}, [])
 
 
 def test_move_to_the_home_does_nothing(shop) -> None:
@@ -116,7 +122,7 @@ def test_node_that_the_constraints_exclude_is_refused(shop) -> None:
 
 def test_drained_node_is_refused(shop) -> None:
     _, other = deploy(shop, app("db", PG))
-    shop.change_node(other, Availability="drain")
+    change_node_spec(shop, other, Availability="drain")
 
     with pytest.raises(Conflict, match=f"cannot move pg: host-{other} takes no tasks until"):
         plan(shop, "pg", Node=other)
@@ -139,7 +145,7 @@ def test_volume_of_a_global_service_is_refused(shop) -> None:
 
 def test_volume_on_several_nodes_must_be_adopted_first(shop) -> None:
     _, other = deploy(shop, app("db", PG), Defaults=StackDefaults.V0_3)
-    shop.report(other, "pg")
+    report_volumes(shop, other, "pg")
 
     with pytest.raises(Conflict, match="`skep volume adopt pg NODE`"):
         plan(shop, "pg", Node=other)

@@ -13,7 +13,7 @@ from skep.api.types.tasks import RestartCondition, RestartPolicy
 from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.restores.world import FETCH_S, find_other
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes, volume
 
 NAMES = ["shop_pg", "shop_wal"]
 PG, WAL = volume("shop_pg"), volume("shop_wal", "/wal")
@@ -42,7 +42,7 @@ def wait_for(world, plan, phase, *, is_rolling_back):
         operation = world.view.volume_operations.require(plan.OperationID)
         if (operation.phase, bool(operation.rollback_cause)) == (phase, is_rolling_back):
             return
-        world.wait(0.05)
+        world.wait(0.1)
     raise AssertionError(operation)
 
 
@@ -71,7 +71,7 @@ def test_service_returns_to_its_old_data(world, condition):
 
     assert operation.phase is Phase.FAILED
     assert operation.message.endswith(f"; the old data is back on host-{home}")
-    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+    assert (world.read(home), list_running_nodes(world, "db")) == (OLD | FAILED, [home])
     assert [".failed-" in note for note in operation.notes] == [True, True]
 
 
@@ -105,7 +105,7 @@ def test_service_returns_to_its_old_node(world, home):
     world.restore("shop_pg", Replace=True, Node=find_other(home))
 
     assert (world.read(home), world.read(find_other(home))) == (OLD, FAILED)
-    assert world.list_nodes("db") == [home]
+    assert list_running_nodes(world, "db") == [home]
 
 
 @pytest.mark.slow_cases
@@ -120,7 +120,7 @@ def test_new_leader_finishes_the_rollback(world, home, phase):
     world.replace_leader()
 
     assert world.finish(plan).phase is Phase.FAILED
-    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+    assert (world.read(home), list_running_nodes(world, "db")) == (OLD | FAILED, [home])
 
 
 def test_failed_install_of_one_volume_takes_back_the_others(world, home):
@@ -143,12 +143,12 @@ def blocked(world, home):
 
 
 def test_tasks_stay_stopped_until_a_rollback_has_installed_the_whole_set(world, home, blocked):
-    assert world.list_nodes("db") == []
+    assert list_running_nodes(world, "db") == []
 
     world.nodes.refused_install = ""
     world.finish(blocked)
 
-    assert (world.read(home), world.list_nodes("db")) == (OLD | FAILED, [home])
+    assert (world.read(home), list_running_nodes(world, "db")) == (OLD | FAILED, [home])
 
 
 @pytest.mark.slow
@@ -198,7 +198,7 @@ def test_restored_data_stays_if_the_old_node_is_lost(world, home):
     world.lose(home)
 
     assert world.finish(plan).phase is Phase.FAILED
-    assert world.homes == dict.fromkeys(NAMES, find_other(home))
+    assert get_homes(world) == dict.fromkeys(NAMES, find_other(home))
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import FetchSnapshot
 from tests.unit.manager.access.admission.harness import refused
 from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume
 
 PG = volume("shop_pg")
 IMAGE = "postgres"
@@ -41,7 +41,7 @@ def end(world, task, state):
 def test_task_has_neither_the_data_nor_the_networks_of_its_service(world) -> None:
     folder = Mount(Type="bind", Source="/srv/wal", Target="/wal")
     home = run_database(world, volume("shop_cache", "/cache", "cache"), folder)
-    homes = world.homes
+    homes = get_homes(world)
 
     plan, task = start_load(world, Replace=True)
 
@@ -52,7 +52,11 @@ def test_task_has_neither_the_data_nor_the_networks_of_its_service(world) -> Non
     }
     assert [m.Target for m in task.spec.ContainerSpec.Mounts if not m.ReadOnly] == ["/data"]
     assert [network.network_id for network in task.networks] == ["bridge"]
-    assert (task.status.State, is_target(task), world.homes) == (TaskState.RUNNING, False, homes)
+    assert (task.status.State, is_target(task), get_homes(world)) == (
+        TaskState.RUNNING,
+        False,
+        homes,
+    )
 
 
 def test_load_outlasts_its_lease_and_a_leader_and_is_not_repeated(world) -> None:

@@ -18,7 +18,13 @@ from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import ListSnapshots
 from tests.unit.manager.data.restores.copies import keep_copy
 from tests.unit.manager.data.restores.world import find_other
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    list_running_nodes,
+    volume,
+)
 
 PG, LOGS = volume("shop_pg"), volume("shop_logs", "/logs")
 STATEFUL = {"skep.stateful": "true"}
@@ -34,7 +40,7 @@ def run_on_w1(world, *services):
     """Deploy services while w1 is the only active node."""
     for availability in ("pause", "active"):
         for node_id in ("w2", "w3"):
-            world.change_node(node_id, Availability=availability)
+            change_node_spec(world, node_id, Availability=availability)
         if availability == "pause":
             world.run(*services)
 
@@ -54,7 +60,10 @@ def test_each_group_goes_to_a_node_that_meets_its_constraints(world) -> None:
     plan = world.recover("w1")
 
     assert (list_problems(plan), len(plan.Groups)) == ([], 2)
-    assert (world.list_nodes("db"), world.list_nodes("web")) == (["w3"], ["w2", "w2"])
+    assert (list_running_nodes(world, "db"), list_running_nodes(world, "web")) == (
+        ["w3"],
+        ["w2", "w2"],
+    )
     assert world.read("w3") == {"shop_pg": "shop_pg", "shop_logs": "shop_logs"}
 
 
@@ -69,11 +78,11 @@ def test_group_with_a_volume_or_folder_without_a_backup_stays_down_until_given_u
         "the folder /srv/wal has no backup; `--without /srv/wal` gives it up",
         "the volume shop_logs has no backup; `--without shop_logs` gives it up",
     ]
-    assert (world.homes["shop_pg"], world.list_nodes("web")) == ("w1", ["w2"])
+    assert (get_homes(world)["shop_pg"], list_running_nodes(world, "web")) == ("w1", ["w2"])
 
     assert list_problems(world.recover("w1", Without=["/srv/wal", "shop_logs"])) == []
-    (node_id,) = world.list_nodes("db")
-    assert (world.read(node_id)["shop_pg"], {*world.homes.values()}) == ("backup", {node_id})
+    (node_id,) = list_running_nodes(world, "db")
+    assert (world.read(node_id)["shop_pg"], {*get_homes(world).values()}) == ("backup", {node_id})
 
 
 def test_service_starts_empty_only_if_its_only_volume_is_given_up(world) -> None:
@@ -82,7 +91,7 @@ def test_service_starts_empty_only_if_its_only_volume_is_given_up(world) -> None
 
     world.recover(home, Without=["shop_pg"])
 
-    assert len(world.list_nodes("db")) == 1
+    assert len(list_running_nodes(world, "db")) == 1
 
 
 def test_unreadable_repository_starts_nothing(world, home) -> None:
@@ -91,14 +100,14 @@ def test_unreadable_repository_starts_nothing(world, home) -> None:
 
     (problem,) = list_problems(world.recover(home))
 
-    assert ("access denied" in problem, world.homes) == (True, {"shop_pg": home})
+    assert ("access denied" in problem, get_homes(world)) == (True, {"shop_pg": home})
 
 
 def test_stateful_slot_keeps_away_from_the_other_replicas(world) -> None:
     spec = app("db", volume("shop_pg{{.Task.Slot}}"), count=2, labels=STATEFUL)
     template = replace(spec.TaskTemplate, Placement=Placement(MaxReplicas=1))
     world.run(replace(spec, TaskTemplate=template))
-    first, second = world.homes["shop_db.1"], world.homes["shop_db.2"]
+    first, second = get_homes(world)["shop_db.1"], get_homes(world)["shop_db.2"]
     world.back_up("shop_pg1")
     world.lose(first)
 
@@ -106,7 +115,7 @@ def test_stateful_slot_keeps_away_from_the_other_replicas(world) -> None:
     world.recover(first)
 
     assert "has no room for the tasks of shop_db" in problem
-    assert world.list_nodes("db") == sorted([second, find_other(first, second)])
+    assert list_running_nodes(world, "db") == sorted([second, find_other(first, second)])
 
 
 def test_repeated_recovery_follows_the_first_and_then_has_nothing_to_do(world, home) -> None:
@@ -119,7 +128,7 @@ def test_repeated_recovery_follows_the_first_and_then_has_nothing_to_do(world, h
 
     (second,) = world.recover(home).Groups
 
-    assert (second.OperationID, len(world.list_nodes("db"))) == (first.OperationID, 1)
+    assert (second.OperationID, len(list_running_nodes(world, "db"))) == (first.OperationID, 1)
     assert world.recover(home).Groups == []
 
 
@@ -130,7 +139,7 @@ def test_returning_node_stops_its_task_and_keeps_its_volume_as_a_copy(
     world.cut_off(home, loses_power=loses_power)
     world.wait(30)
     world.recover(home, Force=not loses_power)
-    nodes = world.list_nodes("db")
+    nodes = list_running_nodes(world, "db")
 
     world.reconnect(home)
     world.wait(30)
@@ -139,7 +148,7 @@ def test_returning_node_stops_its_task_and_keeps_its_volume_as_a_copy(
         TaskState.FAILED,
         TaskState.SHUTDOWN,
     }
-    assert (world.list_nodes("db"), world.read(home)) == (nodes, {"shop_pg.lost": "live"})
+    assert (list_running_nodes(world, "db"), world.read(home)) == (nodes, {"shop_pg.lost": "live"})
 
 
 def test_node_that_returns_during_the_fetch_keeps_its_newer_data(world, home) -> None:
@@ -151,7 +160,7 @@ def test_node_that_returns_during_the_fetch_keeps_its_newer_data(world, home) ->
     world.wait(10)
 
     assert (operation.phase, "has come back" in operation.message) == (Phase.FAILED, True)
-    assert (world.list_nodes("db"), world.read(home)) == ([home], {"shop_pg": "live"})
+    assert (list_running_nodes(world, "db"), world.read(home)) == ([home], {"shop_pg": "live"})
     assert world.read(operation.target_node_id) == {}
 
 
@@ -227,7 +236,7 @@ def test_new_machine_may_have_the_name_of_the_lost_one(world, fields) -> None:
     world.call(world.leader.change_node("w3", rename))
     world.recover(**fields, To="host-w1")
 
-    assert world.list_nodes("db") == ["w3"]
+    assert list_running_nodes(world, "db") == ["w3"]
 
 
 def test_unknown_node_is_an_error(world) -> None:
@@ -249,7 +258,7 @@ def test_team_recovers_only_its_own_volumes(world, home) -> None:
 
     assert world.recover(home, "bob").Groups == []
     assert list_problems(world.recover(home, "alice")) == []
-    assert len(world.list_nodes("db")) == 1
+    assert len(list_running_nodes(world, "db")) == 1
 
 
 def test_recovery_does_not_advise_the_snapshot_of_another_scope(world) -> None:
@@ -302,7 +311,7 @@ def test_copy_that_is_newer_than_the_backup_needs_a_choice(world, home, use_copi
     assert f"`skep node recover host-{home} --from-copies` restores that copy" in problem
     assert list_problems(world.recover(home, UseCopies=use_copies)) == []
 
-    (node_id,) = world.list_nodes("db")
+    (node_id,) = list_running_nodes(world, "db")
     assert world.read(node_id)["shop_pg"] == text
 
 
@@ -313,7 +322,7 @@ def test_older_replaced_or_foreign_copy_is_not_taken(world, home, fields) -> Non
 
     world.recover(home, UseCopies=True)
 
-    assert world.read(world.homes["shop_pg"])["shop_pg"] == "backup"
+    assert world.read(get_homes(world)["shop_pg"])["shop_pg"] == "backup"
 
 
 def test_copy_is_restored_only_on_its_node_and_gets_a_warning_if_that_is_down(world, home) -> None:
@@ -351,7 +360,7 @@ def test_unused_volume_without_a_backup_is_a_warning_and_keeps_its_home(world) -
     (group,) = world.recover(home).Groups
 
     assert group.Warnings == ["the volume shop_pg has no backup; no service mounts it any more"]
-    assert (group.Problems, group.OperationID, world.homes) == ([], "", {"shop_pg": home})
+    assert (group.Problems, group.OperationID, get_homes(world)) == ([], "", {"shop_pg": home})
 
 
 def test_dump_of_a_removed_service_is_a_warning_and_keeps_its_home(world) -> None:
@@ -362,5 +371,5 @@ def test_dump_of_a_removed_service_is_a_warning_and_keeps_its_home(world) -> Non
 
     (group,) = world.recover(home).Groups
 
-    assert (group.Problems, group.OperationID, world.homes) == ([], "", {"shop_pg": home})
+    assert (group.Problems, group.OperationID, get_homes(world)) == ([], "", {"shop_pg": home})
     assert "shop_pg is not restored" in group.Warnings[0]

@@ -17,7 +17,7 @@ from tests.unit.manager.data.groups import (
     ROWS,
     groups_fixture,  # noqa: F401 - a fixture
 )
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, release_claims, volume
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -144,7 +144,7 @@ def test_member_gets_no_snapshot_while_its_group_goes_back_to_one_server(groups)
 
     assert "first deploy shop_db as a group again" in plan.Problems[0]
     with pytest.raises(Conflict, match="as a group again"):
-        groups.release("shop_db.1")
+        release_claims(groups, "shop_db.1")
 
 
 def test_bad_names_and_members_of_other_scopes_are_refused(groups):

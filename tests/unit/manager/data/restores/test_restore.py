@@ -15,7 +15,7 @@ from skep.api.types.volume_steps import CheckInstall, FetchSnapshot
 from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import mount
 from tests.unit.manager.data.restores.world import FETCH_S, find_other
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes, volume
 
 PG, LOGS = volume("shop_pg"), volume("shop_logs", "/logs")
 
@@ -53,11 +53,11 @@ def test_service_runs_during_the_fetch_and_old_data_is_kept(world, home) -> None
     before = world.list_task_ids("db")
     plan = world.start_restore("shop_pg", Replace=True)
     world.wait(FETCH_S - 1)
-    assert (world.list_task_ids("db"), world.list_nodes("db")) == (before, [home])
+    assert (world.list_task_ids("db"), list_running_nodes(world, "db")) == (before, [home])
 
     assert world.finish(plan).phase is Phase.COMPLETED
     assert world.read(home) == {"shop_pg": "backup", "shop_pg.replaced": "live"}
-    assert world.list_nodes("db") == [home]
+    assert list_running_nodes(world, "db") == [home]
 
 
 def test_only_the_services_that_mount_the_volume_stop(world) -> None:
@@ -86,7 +86,7 @@ def test_restore_on_another_node_takes_the_service_along(world, home) -> None:
 
     world.restore("shop_pg", Replace=True, Node=other)
 
-    assert (world.list_nodes("db"), world.read(other)) == ([other], {"shop_pg": "backup"})
+    assert (list_running_nodes(world, "db"), world.read(other)) == ([other], {"shop_pg": "backup"})
     assert world.read(home) == {"shop_pg.replaced": "live"}
 
 
@@ -97,7 +97,7 @@ def test_kept_copy_comes_back_with_its_service(world, home) -> None:
 
     world.restore("shop_pg", Copy=copy, Replace=True)
 
-    assert (world.list_nodes("db"), world.read(home)) == ([home], {"shop_pg": "live"})
+    assert (list_running_nodes(world, "db"), world.read(home)) == ([home], {"shop_pg": "live"})
     assert world.read(other) == {"shop_pg.replaced": "backup"}
 
 
@@ -108,7 +108,7 @@ def test_deleted_volume_needs_no_replace(world, home) -> None:
     world.wait(30)
 
     assert world.restore("shop_pg").phase is Phase.COMPLETED
-    assert (world.list_nodes("db"), world.read(home)) == ([home], {"shop_pg": "backup"})
+    assert (list_running_nodes(world, "db"), world.read(home)) == ([home], {"shop_pg": "backup"})
 
 
 def test_volume_under_a_new_name_is_the_home_of_a_later_service(world, home) -> None:
@@ -136,7 +136,7 @@ def test_failed_restore_of_a_new_volume_leaves_no_claim(world, home) -> None:
 
     world.restore("shop_pg", As="staging_pg")
 
-    assert world.homes == {"shop_pg": home}
+    assert get_homes(world) == {"shop_pg": home}
 
 
 def test_volume_without_a_home_gets_one(world) -> None:
@@ -145,7 +145,7 @@ def test_volume_without_a_home_gets_one(world) -> None:
 
     world.restore("shop_pg", Replace=True)
 
-    assert (world.homes, world.read(node_id)["shop_pg"]) == ({"shop_pg": node_id}, "backup")
+    assert (get_homes(world), world.read(node_id)["shop_pg"]) == ({"shop_pg": node_id}, "backup")
 
 
 def test_volumes_of_one_service_are_not_split(world) -> None:

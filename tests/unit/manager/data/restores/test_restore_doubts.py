@@ -13,7 +13,7 @@ from skep.api.errors import Conflict
 from skep.process.times import from_api_time
 from tests.unit.manager.data.restores.copies import keep_copy
 from tests.unit.manager.data.restores.world import find_other
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes, volume
 
 
 def back_up(world, text, age_h=1):
@@ -66,7 +66,7 @@ def test_recovery_takes_a_shrunken_backup_only_on_request(world):
     world.recover(home, UseCopies=False)
 
     assert "--replace --snapshot ID" in refused.Problems[0]
-    assert world.read(world.homes["shop_pg"]) == {"shop_pg": "blank"}
+    assert world.read(get_homes(world)["shop_pg"]) == {"shop_pg": "blank"}
 
 
 def test_choice_between_a_copy_and_a_backup_says_that_the_backup_has_shrunk(world):
@@ -87,7 +87,7 @@ def test_earlier_snapshot_can_replace_the_recovery_from_a_shrunken_one(world):
 
     world.restore("shop_pg", Replace=True, Snapshot=full.ID)
 
-    assert len(world.read(world.list_nodes("db")[0])["shop_pg"]) == full.SizeBytes
+    assert len(world.read(list_running_nodes(world, "db")[0])["shop_pg"]) == full.SizeBytes
 
 
 @pytest.fixture
@@ -99,7 +99,7 @@ def new_home(world):
     world.call(release_claim(world.env_of("alice"), "shop_pg"))
     world.wait(30)
     world.report_all()
-    return world.homes["shop_pg"]
+    return get_homes(world)["shop_pg"]
 
 
 def has_backup(world):
@@ -134,7 +134,7 @@ def test_released_volume_has_a_backup_again_after_a_restore_or_a_backup(world, n
     world.lose(new_home)
     world.recover(new_home)
 
-    assert world.read(world.homes["shop_pg"]) == {"shop_pg": text}
+    assert world.read(get_homes(world)["shop_pg"]) == {"shop_pg": text}
 
 
 def test_older_level_recovers_the_backup_of_released_data_with_a_warning(world, new_home):
@@ -145,4 +145,4 @@ def test_older_level_recovers_the_backup_of_released_data_with_a_warning(world, 
     world.finish(plan)
 
     assert "deleted or released since its last backup" in plan.Warnings[0]
-    assert world.read(world.homes["shop_pg"])["shop_pg"] == "given up"
+    assert world.read(get_homes(world)["shop_pg"])["shop_pg"] == "given up"

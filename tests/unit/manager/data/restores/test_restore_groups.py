@@ -11,7 +11,7 @@ from tests.unit.manager.data.groups import (
     DAMAGED,
     groups_fixture,  # noqa: F401 - a fixture
 )
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -26,10 +26,10 @@ def wait_for_install(groups):
 
 
 def test_restore_replaces_all_members_and_its_copies_undo_it(groups):
-    groups.primary, homes = 3, groups.homes
+    groups.primary, homes = 3, get_homes(groups)
 
     restore = groups.restore("shop_rows", Replace=True)
-    assert (restore.phase, groups.rows, groups.homes) == (Phase.COMPLETED, ["old"] * 3, homes)
+    assert (restore.phase, groups.rows, get_homes(groups)) == (Phase.COMPLETED, ["old"] * 3, homes)
 
     undo = groups.restore("shop_rows", Replace=True, Copy=f"shop_rows.replaced-{restore.id[:8]}")
     assert (undo.phase, groups.rows) == (Phase.COMPLETED, ["new"] * 3)
@@ -93,7 +93,7 @@ def test_loss_of_a_node_during_the_switch_brings_the_old_group_back(groups):
     groups.nodes.step_s = 0
 
     assert groups.finish(plan).phase is Phase.FAILED
-    assert (groups.rows, len(groups.list_nodes("db")) >= 2) == (["new"] * 3, True)
+    assert (groups.rows, len(list_running_nodes(groups, "db")) >= 2) == (["new"] * 3, True)
 
 
 def test_new_leader_completes_the_switch(groups):

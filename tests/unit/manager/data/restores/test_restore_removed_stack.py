@@ -11,7 +11,7 @@ from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import RestartPolicy, TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes, volume
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
@@ -78,7 +78,7 @@ def test_deploy_waits_for_a_restore_that_outlasts_its_deadline(world, spec, is_n
     assert command in warning
     assert any(command in message for message in messages)
     assert (operation.phase, world.settle()) == (Phase.COMPLETED, DeployState.DEPLOYED)
-    assert world.read(world.list_nodes("db")[0]) == {"shop_pg": "loaded"}
+    assert world.read(list_running_nodes(world, "db")[0]) == {"shop_pg": "loaded"}
     assert sorted(list_started(world)) == sorted(service.Name for service in spec.Services)
 
 

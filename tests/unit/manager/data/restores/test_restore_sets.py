@@ -7,7 +7,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, NotFound
 from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.data.restores.world import find_other
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes, volume
 from tests.unit.manager.stacks.harness import stack
 
 NAMES = ["shop_pg", "shop_wal"]
@@ -19,7 +19,7 @@ def back_up(world, text, age_h, written=NAMES, names=NAMES):
 
 
 def read_set(world):
-    data = world.read(world.homes["shop_pg"])
+    data = world.read(get_homes(world)["shop_pg"])
     return [data[name] for name in NAMES]
 
 
@@ -125,11 +125,14 @@ def test_volume_that_now_serves_another_service_is_left_alone(world, home):
 
 def test_set_is_restored_on_another_node_and_returns_from_its_copies(world, home):
     world.restore("shop_pg", Replace=True, Node=find_other(home))
-    assert (world.list_nodes("db"), read_set(world)) == ([find_other(home)], ["new", "new"])
+    assert (list_running_nodes(world, "db"), read_set(world)) == (
+        [find_other(home)],
+        ["new", "new"],
+    )
 
     world.restore("shop_pg", Replace=True, Copy=find_copy(world, "shop_pg"))
 
-    assert (world.list_nodes("db"), read_set(world)) == ([home], ["live", "live"])
+    assert (list_running_nodes(world, "db"), read_set(world)) == ([home], ["live", "live"])
 
 
 def test_copy_without_the_rest_of_its_set_is_refused(world, home):

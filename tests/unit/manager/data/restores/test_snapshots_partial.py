@@ -5,7 +5,7 @@ import pytest
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from tests.unit.manager.data.restores.copies import choose, record
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume
 
 
 def downgrade(world, node_ids):
@@ -37,7 +37,7 @@ def test_recovery_takes_nothing_from_a_partial_listing(world):
     (plan,) = world.recover(home).Groups
 
     assert "cannot be listed: the repository backups: incomplete" in plan.Problems[0]
-    assert world.homes["shop_pg"] == home
+    assert get_homes(world)["shop_pg"] == home
 
 
 def test_missing_last_good_backup_gets_a_warning_if_it_would_have_been_chosen(world):

@@ -26,7 +26,7 @@ from skep.process.times import HOUR_NS, to_api_time
 from tests.fakes.tunnels import FakeStream, FakeTunnels
 from tests.stateful.cluster import NODES
 from tests.unit.manager.access.admission.harness import Teams
-from tests.unit.manager.orchestrator.claims.world import DataShop
+from tests.unit.manager.orchestrator.claims.world import list_running_nodes
 from tests.unit.manager.stacks.harness import stack
 
 REPOSITORY = b"RESTIC_REPOSITORY=/srv/backups\nRESTIC_PASSWORD=password\n"
@@ -125,12 +125,11 @@ class Nodes(FakeTunnels):
         )
 
 
-class Restores(Teams, DataShop):
+class Restores(Teams):
     """The scopes `shop` and `blog`, and the swarm's repository `backups`."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.volume_nodes = None
         self.nodes = self.leader.tunnels = Nodes(self)
         self.add_secret("root", "backups", {"Data": base64.b64encode(REPOSITORY).decode()})
         self.change_cluster(lambda c: replace(c, spec=_label(c.spec), backup_writer_id="writer"))
@@ -153,7 +152,7 @@ class Restores(Teams, DataShop):
         """Deploy the stack `shop`; return the node of its first service."""
         self.deploy(stack(*services), **options)
         self.report_all()
-        return self.list_nodes(services[0].Name.removeprefix("shop_"))[0]
+        return list_running_nodes(self, services[0].Name.removeprefix("shop_"))[0]
 
     def report_all(self):
         for node_id in NODES:

@@ -22,89 +22,95 @@ from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack
 
 
-class Owners(BackupShop):
-    """A cluster whose scopes change."""
+def set_scopes(shop, /, **stacks):
+    policy = build_policy(**stacks) if stacks else None
+    shop.call(shop.env.store.update(lambda tx: store_policy(tx, policy, new_object_id)))
+    shop.policy = get_access_policy(shop.view) or AccessPolicy()
+    shop.wait(2)
 
-    def set_scopes(self, **stacks):
-        policy = build_policy(**stacks) if stacks else None
-        self.call(self.env.store.update(lambda tx: store_policy(tx, policy, new_object_id)))
-        self.policy = get_access_policy(self.view) or AccessPolicy()
-        self.wait(2)
 
-    def take(self):
-        return self.back_up("rows").backup.result.snapshot_id
+def take_snapshot(shop):
+    return shop.back_up("rows").backup.result.snapshot_id
 
-    def change_snapshots(self, **fields):
-        repository = self.restic.by_address[S3]
-        repository.snapshots = [replace(snapshot, **fields) for snapshot in repository.snapshots]
 
-    def list_ids(self, user="root"):
-        listing = self.call(list_snapshots(self.env_of(user), self.leader.tunnels.open, "", ""))
-        return [snapshot.ID for snapshot in listing.Snapshots]
+def change_snapshots(shop, **fields):
+    repository = shop.restic.by_address[S3]
+    repository.snapshots = [replace(snapshot, **fields) for snapshot in repository.snapshots]
 
-    def choose(self, user, **fields):
-        request = VolumeRestoreRequest(Volume="rows", Replace=True, DryRun=True, **fields)
-        plan = self.call(restore_volume(self.env_of(user), self.leader.tunnels.open, request))
-        return plan.Volumes[0].Snapshot.ID
 
-    def hand_over(self, scope, **fields):
-        selection = SnapshotSelection(**fields)
-        self.call(hand_over_snapshots(self.env, self.leader.tunnels.open, selection, scope))
+def list_snapshot_ids(shop, user="root"):
+    listing = shop.call(list_snapshots(shop.env_of(user), shop.leader.tunnels.open, "", ""))
+    return [snapshot.ID for snapshot in listing.Snapshots]
 
-    def forget(self, **fields):
-        result = forget_snapshots(self.env, self.leader.tunnels.open, SnapshotSelection(**fields))
-        self.finish(self.call(result).Operations)
+
+def choose_snapshot(shop, user, **fields):
+    request = VolumeRestoreRequest(Volume="rows", Replace=True, DryRun=True, **fields)
+    plan = shop.call(restore_volume(shop.env_of(user), shop.leader.tunnels.open, request))
+    return plan.Volumes[0].Snapshot.ID
+
+
+def hand_over(shop, scope, **fields):
+    selection = SnapshotSelection(**fields)
+    shop.call(hand_over_snapshots(shop.env, shop.leader.tunnels.open, selection, scope))
+
+
+def forget(shop, **fields):
+    result = forget_snapshots(shop.env, shop.leader.tunnels.open, SnapshotSelection(**fields))
+    shop.finish(shop.call(result).Operations)
 
 
 @pytest.fixture
 def shop():
     """Take the snapshot `first` of `rows` in the scope `shop`, which is older than identities."""
-    shop = Owners()
+    shop = BackupShop()
     shop.deploy(stack(app("db", volume("rows", keep="last=1"))))
-    shop.first = shop.take()
+    shop.first = take_snapshot(shop)
     yield shop
     shop.close()
 
 
 @pytest.mark.parametrize("is_tagged", [True, False])
 def test_snapshots_stay_with_their_scope_when_the_stack_moves(shop, is_tagged):
-    shop.set_scopes(shop="cart", news="shop")
-    second = shop.take()
+    set_scopes(shop, shop="cart", news="shop")
+    second = take_snapshot(shop)
     if not is_tagged:
-        shop.change_snapshots(ScopeID="")
+        change_snapshots(shop, ScopeID="")
 
-    assert (shop.list_ids("shop"), shop.list_ids("news")) == ([shop.first], [second])
-    assert shop.choose("shop", As="cart_rows") == shop.first
+    assert (list_snapshot_ids(shop, "shop"), list_snapshot_ids(shop, "news")) == (
+        [shop.first],
+        [second],
+    )
+    assert choose_snapshot(shop, "shop", As="cart_rows") == shop.first
     with pytest.raises(NotFound):
-        shop.choose("news", Snapshot=shop.first)
+        choose_snapshot(shop, "news", Snapshot=shop.first)
 
 
 def test_new_scope_with_a_removed_scopes_name_gets_no_snapshot(shop):
-    shop.set_scopes()
-    shop.take()
-    shop.set_scopes(shop="shop")
+    set_scopes(shop)
+    take_snapshot(shop)
+    set_scopes(shop, shop="shop")
 
-    assert shop.list_ids("shop") == []
+    assert list_snapshot_ids(shop, "shop") == []
 
 
 def test_scope_keeps_its_snapshots_through_other_changes_and_when_the_stack_returns(shop):
-    shop.set_scopes(shop="cart", news="shop")
-    shop.set_scopes(shop="cart shop")
+    set_scopes(shop, shop="cart", news="shop")
+    set_scopes(shop, shop="cart shop")
 
-    assert shop.choose("shop") == shop.first
+    assert choose_snapshot(shop, "shop") == shop.first
     assert find_backup_record(shop.view, "rows", "shop").last_good.snapshot_id == shop.first
 
 
 def test_volume_can_be_restored_after_the_policy_is_removed(shop):
-    shop.set_scopes()
+    set_scopes(shop)
 
-    assert shop.choose("root") == shop.first
+    assert choose_snapshot(shop, "root") == shop.first
     with pytest.raises(Conflict, match="still mounts"):
-        shop.forget(Stack="shop")
+        forget(shop, Stack="shop")
 
 
 def test_new_scope_sees_no_earlier_record_or_operation(shop):
-    shop.set_scopes(news="shop")
+    set_scopes(shop, news="shop")
 
     view = ScopedView(shop.view.state, ["shop"])
 
@@ -112,23 +118,23 @@ def test_new_scope_sees_no_earlier_record_or_operation(shop):
 
 
 def test_retention_spares_a_former_scopes_snapshots(shop):
-    second = shop.take()
-    shop.set_scopes(news="shop")
-    _, fourth = shop.take(), shop.take()
+    second = take_snapshot(shop)
+    set_scopes(shop, news="shop")
+    _, fourth = take_snapshot(shop), take_snapshot(shop)
 
     shop.check(Prune=True)
 
-    assert shop.list_ids() == [shop.first, second, fourth]
+    assert list_snapshot_ids(shop) == [shop.first, second, fourth]
 
 
 def test_even_an_administrator_restores_for_the_new_scope_only_after_a_handover(shop):
-    shop.set_scopes(shop="cart", news="shop")
+    set_scopes(shop, shop="cart", news="shop")
     with pytest.raises(NotFound, match="hand-over rows --stack shop --to news"):
-        shop.choose("root")
+        choose_snapshot(shop, "root")
 
-    shop.hand_over("news", Stack="shop")
+    hand_over(shop, "news", Stack="shop")
 
-    assert (shop.choose("news"), shop.list_ids("shop")) == (shop.first, [])
+    assert (choose_snapshot(shop, "news"), list_snapshot_ids(shop, "shop")) == (shop.first, [])
     assert find_backup_record(shop.view, "rows", "shop").last_good.snapshot_id == shop.first
 
 
@@ -136,9 +142,9 @@ def test_even_an_administrator_restores_for_the_new_scope_only_after_a_handover(
 def test_restore_names_the_newer_snapshot_of_a_former_scope_to_who_may_see_it(
     shop, user, is_warned
 ):
-    shop.set_scopes(shop="cart", news="shop")
-    second = shop.take()
-    shop.set_scopes(shop="shop", news="news")
+    set_scopes(shop, shop="cart", news="shop")
+    second = take_snapshot(shop)
+    set_scopes(shop, shop="shop", news="news")
     request = VolumeRestoreRequest(Volume="rows", Replace=True, DryRun=True)
 
     plan = shop.call(restore_volume(shop.env_of(user), shop.leader.tunnels.open, request))
@@ -149,12 +155,15 @@ def test_restore_names_the_newer_snapshot_of_a_former_scope_to_who_may_see_it(
 
 
 def test_handover_covers_no_later_snapshot(shop):
-    shop.set_scopes(shop="shop", news="news")
-    shop.hand_over("news", Volume="rows")
+    set_scopes(shop, shop="shop", news="news")
+    hand_over(shop, "news", Volume="rows")
 
-    second = shop.take()
+    second = take_snapshot(shop)
 
-    assert (shop.list_ids("news"), shop.list_ids("shop")) == ([shop.first], [second])
+    assert (list_snapshot_ids(shop, "news"), list_snapshot_ids(shop, "shop")) == (
+        [shop.first],
+        [second],
+    )
 
 
 def test_policy_change_names_the_volumes_that_move_and_the_snapshots_that_stay(shop):
@@ -168,14 +177,14 @@ def test_policy_change_names_the_volumes_that_move_and_the_snapshots_that_stay(s
 
 
 def test_forget_deletes_only_the_chosen_scopes_snapshots(shop):
-    shop.set_scopes(news="shop")
-    second = shop.take()
+    set_scopes(shop, news="shop")
+    second = take_snapshot(shop)
     with pytest.raises(Conflict, match="several scopes"):
-        shop.forget(Stack="shop")
+        forget(shop, Stack="shop")
 
-    shop.forget(Stack="shop", Scope="shop")
+    forget(shop, Stack="shop", Scope="shop")
 
-    assert shop.list_ids() == [second]
+    assert list_snapshot_ids(shop) == [second]
     assert [record.last_good.snapshot_id for record in shop.view.volume_backups] == [second]
 
 
@@ -190,14 +199,14 @@ def test_forget_deletes_only_the_chosen_scopes_snapshots(shop):
 )
 def test_doubtful_deletion_is_refused(shop, fields, error, reason):
     with pytest.raises(error, match=reason):
-        shop.forget(**fields)
+        forget(shop, **fields)
 
 
 def test_forget_spares_another_clusters_snapshots(shop):
-    shop.change_snapshots(ClusterID="other")
+    change_snapshots(shop, ClusterID="other")
 
     with pytest.raises(NotFound):
-        shop.forget(Stack="shop")
+        forget(shop, Stack="shop")
 
 
 @pytest.mark.parametrize("after_s", [0.5, 0.95])
@@ -205,7 +214,7 @@ def test_backup_that_runs_while_its_stack_moves_does_not_count_for_the_new_scope
     statuses = shop.start_backups("rows")
     shop.wait(after_s)
 
-    shop.set_scopes(news="shop")
+    set_scopes(shop, news="shop")
 
     [operation], view = shop.finish(statuses), ScopedView(shop.view.state, ["shop"])
     assert [*view.volume_backups, *view.volume_operations] == []
@@ -215,28 +224,31 @@ def test_backup_that_runs_while_its_stack_moves_does_not_count_for_the_new_scope
 def test_handover_of_a_volume_includes_its_set(shop):
     labels = backup(keep="last=1")
     shop.deploy(stack(app("db", volume("rows"), volume("wal", "/wal"), labels=labels)))
-    second = shop.take()
-    shop.set_scopes(news="shop")
+    second = take_snapshot(shop)
+    set_scopes(shop, news="shop")
 
-    shop.hand_over("news", Volume="rows")
+    hand_over(shop, "news", Volume="rows")
 
-    assert (shop.choose("news"), shop.list_ids("news")) == (second, shop.list_ids())
+    assert (choose_snapshot(shop, "news"), list_snapshot_ids(shop, "news")) == (
+        second,
+        list_snapshot_ids(shop),
+    )
 
 
 @pytest.mark.parametrize("shrinks_first", [True, False])
 def test_shrunken_backup_displaces_no_full_one_after_a_handover(shop, shrinks_first):
     shop.deploy(stack(app("db", volume("rows", keep="last=1", schedule="0 3 29 2 *"))))
     shop.restic.size_bytes = 20 << 20
-    full = shop.take()
+    full = take_snapshot(shop)
     shop.restic.size_bytes = 16
-    actions = [shop.take, lambda: shop.set_scopes(news="shop")]
+    actions = [lambda: take_snapshot(shop), lambda: set_scopes(shop, news="shop")]
     for action in actions if shrinks_first else reversed(actions):
         action()
 
-    shop.hand_over("news", Stack="shop")
+    hand_over(shop, "news", Stack="shop")
     shop.check(Prune=True)
 
-    assert full in shop.list_ids()
+    assert full in list_snapshot_ids(shop)
 
 
 def test_failed_deletion_can_be_repeated(shop):
@@ -246,10 +258,10 @@ def test_failed_deletion_can_be_repeated(shop):
     shop.deploy(spec, Accept=shop.list_stops(spec))
     other = shop.back_up("other").backup.result.snapshot_id
     shop.restic.errors[ForgetSnapshots] = "access denied"
-    shop.forget(Volume="rows")
+    forget(shop, Volume="rows")
     shop.restic.errors.clear()
 
-    shop.forget(Volume="rows")
+    forget(shop, Volume="rows")
 
     assert [snapshot.ID for snapshot in shop.restic.snapshots] == [other]
 
@@ -259,10 +271,10 @@ def test_deletion_does_not_postpone_the_expiry_of_other_snapshots(shop):
     shop.deploy(spec, Accept=shop.list_stops(spec))
     *_, last = (shop.back_up("other").backup.result.snapshot_id for _ in range(2))
 
-    shop.forget(Volume="rows")
+    forget(shop, Volume="rows")
     shop.skip_days(1)
 
-    assert shop.list_ids() == [last]
+    assert list_snapshot_ids(shop) == [last]
 
 
 def test_volume_that_returns_during_a_deletion_keeps_its_schedule(shop):
@@ -277,7 +289,7 @@ def test_volume_that_returns_during_a_deletion_keeps_its_schedule(shop):
 
     shop.skip_days(1)
 
-    assert len({*shop.list_ids()} - {shop.first}) == 1
+    assert len({*list_snapshot_ids(shop)} - {shop.first}) == 1
 
 
 def test_scheduled_volume_gets_one_backup_at_once_after_each_change_of_scope(shop):
@@ -285,8 +297,8 @@ def test_scheduled_volume_gets_one_backup_at_once_after_each_change_of_scope(sho
     counts = []
 
     for scopes in ({"shop": "cart", "news": "shop"}, {"shop": "cart shop", "news": "blog"}):
-        shop.set_scopes(**scopes)
+        set_scopes(shop, **scopes)
         shop.wait(90)
-        counts.append((len(shop.list_ids("shop")), len(shop.list_ids("news"))))
+        counts.append((len(list_snapshot_ids(shop, "shop")), len(list_snapshot_ids(shop, "news"))))
 
     assert counts == [(1, 1), (2, 1)]

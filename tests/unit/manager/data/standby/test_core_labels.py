@@ -19,7 +19,7 @@ from skep.process.times import MINUTE_NS, SECOND_NS
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.restores.conftest import world
 from tests.unit.manager.data.restores.world import DUMP_LABELS
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, release_claims
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
@@ -138,7 +138,7 @@ def test_release_of_a_lost_volume_outdates_its_copy(world):
     [copy] = place(world)
     world.lose(home)
 
-    world.release("shop_data")
+    release_claims(world, "shop_data")
 
     assert world.view.standby_copies.require(copy.id).is_outdated
 

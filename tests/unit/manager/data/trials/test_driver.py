@@ -18,7 +18,7 @@ from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
 from tests.unit.manager.data.snapshots.policies import build_policy
 from tests.unit.manager.data.trials.world import FAILED, plan_restore
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, change_node_spec, get_homes
 
 UNPROVEN = [("warning", "backup-unproven")]
 
@@ -161,7 +161,7 @@ def test_node_without_room_is_no_fault_of_the_backup_and_another_is_tried(world,
 
     first, second = world.try_backup(), world.try_backup()
 
-    assert world.homes["shop_rows"] == first.target_node_id != second.target_node_id
+    assert get_homes(world)["shop_rows"] == first.target_node_id != second.target_node_id
     assert (world.problems, world.task) == (UNPROVEN, None)
 
 
@@ -185,7 +185,7 @@ def test_loss_of_its_node_ends_a_trial_without_a_verdict(world, event):
     status, task = world.start_trial(), world.wait_for_task()
 
     if event == "drain":
-        world.change_node(task.node_id, Availability=NodeAvailability.DRAIN)
+        change_node_spec(world, task.node_id, Availability=NodeAvailability.DRAIN)
     else:
         world.cut_off(task.node_id, loses_power=True)
         world.replace_leader()
@@ -255,7 +255,7 @@ def test_unreadable_snapshot_fails_only_its_own_trial(world, is_own, problems):
 def test_removal_of_its_node_between_two_steps_is_no_fault_of_the_backup(world):
     world.run()
     world.restic.step_s = 0.3
-    status, node_id = world.start_trial(), world.homes["shop_rows"]
+    status, node_id = world.start_trial(), get_homes(world)["shop_rows"]
     world.wait(0.1)
 
     world.call(world.env.store.update(lambda tx: tx.nodes.remove(node_id)))

@@ -11,6 +11,7 @@ from skep.api.types import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.data.trials.world import FAILED, plan_restore
+from tests.unit.manager.orchestrator.claims.world import change_node_spec
 
 
 def test_first_backup_is_tried_at_once_and_then_the_last_one_each_week(world):
@@ -64,7 +65,7 @@ def test_failed_trial_is_retried_at_growing_intervals(world):
 
 def test_trial_that_keeps_finding_no_node_is_reported(world):
     world.run(options={"on": "==host-w1"})
-    world.change_node("w1", Availability=NodeAvailability.PAUSE)
+    change_node_spec(world, "w1", Availability=NodeAvailability.PAUSE)
     problems = []
 
     for minutes in (0, 10, 40):

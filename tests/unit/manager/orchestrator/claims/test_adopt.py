@@ -10,7 +10,15 @@ from manager.services.remove import remove_service
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.cluster import NODES
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    get_pending_reason,
+    list_running_nodes,
+    report_volumes,
+    volume,
+)
 from tests.unit.manager.stacks.harness import stack
 
 DATA, UPLOADS = volume("pg"), volume("uploads")
@@ -21,38 +29,38 @@ def deploy_old(shop, spec):
     shop.volume_nodes = None
     shop.deploy(spec, Defaults=StackDefaults.V0_3)
     for node_id in NODES:
-        shop.report(node_id)
+        report_volumes(shop, node_id)
 
 
 def test_adopted_volume_keeps_its_service_through_later_deploys(shop) -> None:
     deploy_old(shop, DB)
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
 
     claims = shop.call(adopt(shop.env, "shop_db"))
     assert shop.start(DB).IsUnchanged
-    shop.change_node(home, Availability="drain")
+    change_node_spec(shop, home, Availability="drain")
     shop.wait(25)
 
     assert [(claim.Name, claim.NodeID, claim.State) for claim in claims] == [
         ("pg", home, "running")
     ]
-    assert shop.get_reason("db").startswith(f"waits for the volume pg on host-{home}")
+    assert get_pending_reason(shop, "db").startswith(f"waits for the volume pg on host-{home}")
 
 
 def test_adoption_brings_a_task_back_from_an_empty_copy(shop) -> None:
     deploy_old(shop, DB)
-    (home,) = shop.list_nodes("db")
-    shop.change_node(home, Availability="drain")
+    (home,) = list_running_nodes(shop, "db")
+    change_node_spec(shop, home, Availability="drain")
     shop.wait(25)
-    shop.change_node(home, Availability="active")
-    (other,) = shop.list_nodes("db")
+    change_node_spec(shop, home, Availability="active")
+    (other,) = list_running_nodes(shop, "db")
     with pytest.raises(Conflict, match=rf"host-{other} \(in use now\), host-{home}; name the one"):
         shop.call(adopt(shop.env, "shop_db"))
 
     shop.call(adopt(shop.env, "shop_db", f"host-{home}"))
     shop.wait(8)
 
-    assert shop.list_nodes("db") == [home]
+    assert list_running_nodes(shop, "db") == [home]
 
 
 def test_each_slot_adopts_its_own_volume(shop) -> None:
@@ -60,7 +68,7 @@ def test_each_slot_adopts_its_own_volume(shop) -> None:
 
     shop.call(adopt(shop.env, "shop_db"))
 
-    assert {node_id: {name} for name, node_id in shop.homes.items()} == {
+    assert {node_id: {name} for name, node_id in get_homes(shop).items()} == {
         node_id: agent.disk.volumes for node_id, agent in shop.agents.items()
     }
 
@@ -75,12 +83,12 @@ def test_adoption_that_cannot_be_right_changes_nothing(shop) -> None:
     with pytest.raises(NotFound):
         shop.call(adopt(shop.env, "shop_none"))
 
-    assert shop.homes == {}
+    assert get_homes(shop) == {}
 
 
 def test_adoption_does_not_take_a_home_from_a_running_task(shop) -> None:
     shop.deploy(stack(app("db", DATA, on="==host-w1")))
-    shop.report("w2", "pg")
+    report_volumes(shop, "w2", "pg")
 
     with pytest.raises(ClaimInUse):
         shop.call(adopt(shop.env, "shop_db", "w2"))
@@ -88,13 +96,13 @@ def test_adoption_does_not_take_a_home_from_a_running_task(shop) -> None:
 
 def test_newer_defaults_give_homes_where_the_tasks_run(shop) -> None:
     deploy_old(shop, DB)
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
     for node_id in NODES:
-        shop.report(node_id, "pg")
+        report_volumes(shop, node_id, "pg")
 
     state = shop.deploy(stack(app("db", DATA, image="v2")), Defaults=StackDefaults.V0_4)
 
-    assert (state, shop.homes, shop.list_nodes("db")) == (
+    assert (state, get_homes(shop), list_running_nodes(shop, "db")) == (
         DeployState.DEPLOYED,
         {"pg": home},
         [home],
@@ -124,41 +132,41 @@ def test_newer_defaults_are_refused_while_sharers_run_apart(shop) -> None:
 
     shop.call(adopt(shop.env, "uploads", "w2"))
     assert shop.deploy(spec, Defaults=StackDefaults.V0_4) is DeployState.DEPLOYED
-    assert shop.list_nodes("web") + shop.list_nodes("worker") == ["w2", "w2"]
+    assert list_running_nodes(shop, "web") + list_running_nodes(shop, "worker") == ["w2", "w2"]
 
 
 @pytest.mark.parametrize("is_first_deploy", [True, False])
 def test_volume_that_exists_gives_its_node_as_the_home(shop, is_first_deploy) -> None:
     if not is_first_deploy:
         shop.deploy(stack(app("db")))
-    shop.report("w3", "pg")
+    report_volumes(shop, "w3", "pg")
 
     shop.start(stack(app("db", DATA, image="v2")))
 
-    assert shop.homes == {"pg": "w3"}
-    assert (shop.settle(), shop.list_nodes("db")) == (DeployState.DEPLOYED, ["w3"])
+    assert get_homes(shop) == {"pg": "w3"}
+    assert (shop.settle(), list_running_nodes(shop, "db")) == (DeployState.DEPLOYED, ["w3"])
 
 
 def test_plan_asks_which_of_several_copies_has_the_data(shop) -> None:
-    shop.report("w1", "pg")
-    shop.report("w3", "pg")
+    report_volumes(shop, "w1", "pg")
+    report_volumes(shop, "w3", "pg")
 
     assert "the volume pg exists on host-w" in shop.plan(DB).Errors[0]
     assert shop.plan(stack(app("db", DATA, on="==host-w3"))).Errors == []
     shop.call(adopt(shop.env, "pg", "w3"))
     shop.deploy(DB)
 
-    assert shop.list_nodes("db") == ["w3"]
+    assert list_running_nodes(shop, "db") == ["w3"]
 
 
 def test_external_volume_on_shared_storage_gets_no_home(shop) -> None:
     shop.volume_nodes = None
     for node_id in NODES:
-        shop.report(node_id, "uploads", Storage="shared")
+        report_volumes(shop, node_id, "uploads", Storage="shared")
 
     shop.deploy(stack(app("web", UPLOADS, count=3)))
 
-    assert (shop.list_nodes("web"), shop.homes) == ([*NODES], {})
+    assert (list_running_nodes(shop, "web"), get_homes(shop)) == ([*NODES], {})
 
 
 @pytest.mark.parametrize("had_claim", [True, False])
@@ -167,23 +175,23 @@ def test_released_volume_is_not_adopted_again(shop, had_claim) -> None:
         shop.deploy(stack(app("db", DATA, on="==host-w1")))
         shop.call(remove_service(shop.env, "shop_db"))
         shop.wait(2)
-    shop.report("w1", "pg")
-    shop.change_node("w1", Availability="drain")
+    report_volumes(shop, "w1", "pg")
+    change_node_spec(shop, "w1", Availability="drain")
     assert "`skep volume release pg`" in shop.plan(DB).Errors[0]
 
     shop.release("pg")
 
-    assert shop.homes == {}
+    assert get_homes(shop) == {}
     assert shop.deploy(DB) is DeployState.DEPLOYED
-    assert [shop.homes["pg"]] == shop.list_nodes("db") != ["w1"]
+    assert [get_homes(shop)["pg"]] == list_running_nodes(shop, "db") != ["w1"]
 
 
 @pytest.mark.parametrize(("copies", "homes"), [(["w3"], {"pg": "w3"}), (NODES, {})])
 def test_volume_that_is_only_read_gets_a_home_if_one_node_has_it(shop, copies, homes) -> None:
     shop.volume_nodes = None
     for node_id in copies:
-        shop.report(node_id, "pg")
+        report_volumes(shop, node_id, "pg")
 
     shop.deploy(stack(app("web", volume("pg", ReadOnly=True), count=3)))
 
-    assert (shop.homes, {*shop.list_nodes("web")}) == (homes, {*copies})
+    assert (get_homes(shop), {*list_running_nodes(shop, "web")}) == (homes, {*copies})

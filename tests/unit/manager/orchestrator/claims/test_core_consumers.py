@@ -27,7 +27,15 @@ from skep.api.types.tasks import Placement
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    get_pending_reason,
+    list_running_nodes,
+    report_volumes,
+    volume,
+)
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
 
@@ -63,7 +71,7 @@ def list_hazards(plan):
 @each_database
 def test_database_keeps_its_data_and_one_writer_in_a_start_first_update(shop, database) -> None:
     shop.deploy(stack(database(1, update=START_FIRST)))
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
     busy = app("busy", count=4, on=f"==host-{home}")
     shop.deploy(stack(database(1, update=START_FIRST), busy))
 
@@ -71,7 +79,7 @@ def test_database_keeps_its_data_and_one_writer_in_a_start_first_update(shop, da
 
     assert shop.settle() is DEPLOYED
     assert "its old task stops first" in " ".join(response.Warnings)
-    assert (shop.list_nodes("db"), [*shop.homes.values()]) == ([home], [home])
+    assert (list_running_nodes(shop, "db"), [*get_homes(shop).values()]) == ([home], [home])
     assert len(shop.agents[home].disk.volumes) == 1
 
 
@@ -79,16 +87,16 @@ def test_database_keeps_its_data_and_one_writer_in_a_start_first_update(shop, da
 @pytest.mark.parametrize("cause", ["is drained", "is down", "has left the swarm"])
 def test_task_waits_until_the_command_of_its_message_is_run(shop, database, cause) -> None:
     shop.deploy(stack(database(1)))
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
     if cause == "is drained":
-        shop.change_node(home, Availability="drain")
+        change_node_spec(shop, home, Availability="drain")
     else:
         shop.cut_off(home, loses_power=True)
     shop.wait(25)
     if cause == "has left the swarm":
         shop.call(remove_node(shop.env, home, force=True))
         shop.wait(8)
-    reason = shop.get_reason("db")
+    reason = get_pending_reason(shop, "db")
     assert f"on host-{home}, which {cause}: " in reason
     assert list_claims(shop.env)[0].Reason == reason
 
@@ -96,12 +104,12 @@ def test_task_waits_until_the_command_of_its_message_is_run(shop, database, caus
     shop.release(*re.search("`skep volume release ([^`]+)`", reason)[1].split())
     shop.wait(8)
 
-    assert [*shop.homes.values()] == shop.list_nodes("db") != [home]
+    assert [*get_homes(shop).values()] == list_running_nodes(shop, "db") != [home]
 
 
 def test_node_with_a_full_disk_is_not_called_down(shop) -> None:
     shop.deploy(stack(app("db", DATA)))
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
     shop.call(shop.leader.change_node(home, mark_paused))
 
     (error,) = shop.plan(stack(app("db", DATA, image="v2"))).Errors
@@ -118,8 +126,8 @@ def test_sharers_start_on_the_node_that_suits_the_last_of_a_chain(shop, node_id)
 
     assert shop.deploy(stack(reader, setup, last)) is DEPLOYED
 
-    assert shop.homes == {"uploads": node_id, "media": node_id}
-    assert shop.list_nodes("a") + shop.list_nodes("c") == [node_id] * 3
+    assert get_homes(shop) == {"uploads": node_id, "media": node_id}
+    assert list_running_nodes(shop, "a") + list_running_nodes(shop, "c") == [node_id] * 3
 
 
 def test_plan_refuses_sharers_that_no_node_suits(shop) -> None:
@@ -156,7 +164,9 @@ def test_canary_and_a_service_outside_the_stack_run_at_the_home(shop) -> None:
     state = shop.deploy(stack(app("web", UPLOADS, count=2, labels=CANARY, image="v2")))
 
     assert state is DeployState.PAUSED
-    assert {*shop.list_nodes("web"), *shop.list_nodes("backup")} == {shop.homes["uploads"]}
+    assert {*list_running_nodes(shop, "web"), *list_running_nodes(shop, "backup")} == {
+        get_homes(shop)["uploads"]
+    }
 
 
 def test_canary_of_a_database_is_refused_unless_its_volume_is_shared(shop) -> None:
@@ -199,7 +209,7 @@ def test_mount_without_data_of_one_node_gets_no_home(shop, spec) -> None:
 
     shop.deploy(stack(spec))
 
-    assert (shop.list_nodes("web"), shop.homes) == ([*NODES], {})
+    assert (list_running_nodes(shop, "web"), get_homes(shop)) == ([*NODES], {})
 
 
 def test_misspelt_use_of_a_volume_is_refused(shop) -> None:
@@ -210,15 +220,15 @@ def test_misspelt_use_of_a_volume_is_refused(shop) -> None:
 
 def test_each_replica_has_its_own_unnamed_volume(shop) -> None:
     shop.deploy(stack(app("db", image="postgres:1", count=3)))
-    homes = shop.homes
+    homes = get_homes(shop)
 
     shop.deploy(stack(app("db", image="postgres:2", count=1)))
-    assert shop.list_nodes("db") == [
+    assert list_running_nodes(shop, "db") == [
         homes[build_anonymous_volume_name("shop_db", 1, "/var/lib/data")]
     ]
     shop.deploy(stack(app("db", image="postgres:2", count=3)))
 
-    assert (shop.homes, sorted(homes.values())) == (homes, [*NODES])
+    assert (get_homes(shop), sorted(homes.values())) == (homes, [*NODES])
 
 
 def test_services_with_nested_folders_run_together(shop) -> None:
@@ -226,7 +236,10 @@ def test_services_with_nested_folders_run_together(shop) -> None:
 
     shop.deploy(stack(app("backup", parent), app("db", FOLDER, on="==host-w3")))
 
-    assert (shop.list_nodes("backup"), shop.homes["shop:srv-shop-pg"]) == (["w3"], "w3")
+    assert (list_running_nodes(shop, "backup"), get_homes(shop)["shop:srv-shop-pg"]) == (
+        ["w3"],
+        "w3",
+    )
 
 
 def test_folder_that_had_data_is_not_created_again(shop) -> None:
@@ -243,11 +256,11 @@ def test_folder_that_had_data_is_not_created_again(shop) -> None:
 
 def test_deleted_volume_is_not_created_again(shop) -> None:
     shop.deploy(stack(app("db", DATA)))
-    home = shop.homes["pg"]
+    home = get_homes(shop)["pg"]
     remove_stack(shop)
     shop.wait(2)
     shop.agents[home].disk.volumes.clear()
-    shop.report(home)
+    report_volumes(shop, home)
 
     plan = shop.plan(stack(app("db", DATA)))
 
@@ -263,12 +276,12 @@ def test_deleted_volume_is_not_created_again(shop) -> None:
 @pytest.mark.parametrize("defaults", StackDefaults)
 def test_home_outlives_the_stack(shop, database, defaults) -> None:
     shop.deploy(stack(database(1, on="==host-w3")))
-    homes = shop.homes
+    homes = get_homes(shop)
 
     remove_stack(shop)
     assert shop.deploy(stack(database(2)), Defaults=defaults) is DEPLOYED
 
-    assert (shop.list_nodes("db"), shop.homes) == (["w3"], homes)
+    assert (list_running_nodes(shop, "db"), get_homes(shop)) == (["w3"], homes)
     assert len(shop.agents["w3"].disk.volumes) == 1
 
 
@@ -282,7 +295,7 @@ def test_renamed_database_gets_the_volume_after_the_old_one_has_stopped(
 
     shop.deploy(renamed, Prune=True)
 
-    assert ([*shop.images], shop.list_nodes(survivor)) == ([survivor], ["w3"])
+    assert ([*shop.images], list_running_nodes(shop, survivor)) == ([survivor], ["w3"])
 
 
 def test_rollback_of_a_renaming_has_one_writer(shop) -> None:
@@ -291,7 +304,7 @@ def test_rollback_of_a_renaming_has_one_writer(shop) -> None:
 
     assert shop.roll_back() is DEPLOYED
 
-    assert ([*shop.images], shop.list_nodes("db")) == (["db"], ["w3"])
+    assert ([*shop.images], list_running_nodes(shop, "db")) == (["db"], ["w3"])
 
 
 @pytest.mark.parametrize(
@@ -319,29 +332,30 @@ def test_plan_names_the_images_volume_that_a_named_one_replaces(shop) -> None:
 
     plan = shop.plan(stack(app("db", volume("pg", "/var/lib/data/"), image="postgres")))
 
+    name = next(iter(get_homes(shop)))
     assert [h.Remedy for h in plan.Hazards if h.Kind == "data"] == [
-        f"to keep the data, mount a volume with `name: {next(iter(shop.homes))}`; it is not deleted"
+        f"to keep the data, mount a volume with `name: {name}`; it is not deleted"
     ]
 
 
 def test_sharers_move_together_once_they_have_stopped(shop) -> None:
     shop.deploy(stack(app("web", UPLOADS, count=2), app("worker", UPLOADS, MEDIA)))
-    home = shop.homes["uploads"]
+    home = get_homes(shop)["uploads"]
     target = next(node_id for node_id in NODES if node_id != home)
     with pytest.raises(ClaimInUse):
         shop.call(move_claim(shop.env, "uploads", target))
-    shop.change_node(home, Availability="drain")
+    change_node_spec(shop, home, Availability="drain")
     shop.wait(25)
-    names = re.search("`skep volume release ([^`]+)`", shop.get_reason("web"))[1].split()
+    names = re.search("`skep volume release ([^`]+)`", get_pending_reason(shop, "web"))[1].split()
 
-    shop.report(target, *names)
+    report_volumes(shop, target, *names)
     shop.volume_nodes.clear()
     for name in names:
         shop.call(move_claim(shop.env, name, target))
         shop.wait(1)
     shop.wait(8)
 
-    assert shop.list_nodes("web") + shop.list_nodes("worker") == [target] * 3
+    assert list_running_nodes(shop, "web") + list_running_nodes(shop, "worker") == [target] * 3
 
 
 @pytest.mark.parametrize("defaults", StackDefaults)
@@ -350,8 +364,8 @@ def test_two_stateful_services_claim_one_volume_on_one_node(shop, defaults) -> N
 
     shop.deploy(stack(*(app(name, MEDIA, labels=labels) for name in "ab")), Defaults=defaults)
 
-    assert shop.homes.keys() == {"shop_a.1", "shop_b.1"}
-    assert len({*shop.homes.values()}) == 1
+    assert get_homes(shop).keys() == {"shop_a.1", "shop_b.1"}
+    assert len({*get_homes(shop).values()}) == 1
 
 
 def test_older_level_keeps_two_stateful_services_on_their_own_copies(shop) -> None:
@@ -363,9 +377,9 @@ def test_older_level_keeps_two_stateful_services_on_their_own_copies(shop) -> No
         return shop.deploy(stack(*services), Defaults=StackDefaults.V0_3)
 
     deploy("app:1")
-    homes = shop.homes
+    homes = get_homes(shop)
 
-    assert (deploy("app:2"), shop.homes) == (DEPLOYED, homes)
+    assert (deploy("app:2"), get_homes(shop)) == (DEPLOYED, homes)
     assert len({*homes.values()}) == 2
 
 
@@ -381,7 +395,7 @@ def test_stack_with_the_older_defaults_makes_no_claims(shop) -> None:
 
     shop.deploy(stack(app("db", DATA, image="postgres", count=3)), Defaults=StackDefaults.V0_3)
 
-    assert (shop.list_nodes("db"), shop.homes) == ([*NODES], {})
+    assert (list_running_nodes(shop, "db"), get_homes(shop)) == ([*NODES], {})
 
 
 def test_docker_is_warned_of_a_renamed_volume_and_of_a_renamed_service(shop) -> None:
@@ -445,7 +459,7 @@ def test_deploy_names_an_unchanged_service_that_is_down(shop) -> None:
     spec = stack(app("db", DATA), app("idle", count=0))
     shop.deploy(spec)
     assert shop.start(spec).Hazards == []
-    shop.change_node(shop.list_nodes("db")[0], Availability="drain")
+    change_node_spec(shop, list_running_nodes(shop, "db")[0], Availability="drain")
     shop.wait(10)
 
     response = shop.start(spec)
@@ -473,7 +487,7 @@ def test_plan_names_a_node_that_does_not_keep_the_volumes_of_images(shop) -> Non
 
 def test_volume_of_a_former_image_can_be_released_while_the_task_runs(shop) -> None:
     shop.deploy(stack(app("db", image="postgres")))
-    (name,) = shop.homes
+    (name,) = get_homes(shop)
     with pytest.raises(ClaimInUse):
         shop.release(name)
     shop.deploy(stack(app("db", image="v2")))
@@ -482,7 +496,7 @@ def test_volume_of_a_former_image_can_be_released_while_the_task_runs(shop) -> N
     shop.release(name)
     shop.wait(2)
 
-    assert (shop.homes, live_tasks(shop.view, shop.get("db"))) == ({}, tasks)
+    assert (get_homes(shop), live_tasks(shop.view, shop.get("db"))) == ({}, tasks)
 
 
 def test_node_can_claim_only_the_unnamed_volumes_of_its_own_slot(shop) -> None:
@@ -499,7 +513,7 @@ def test_homes_survive_a_new_leader(shop) -> None:
     shop.replace_leader(1, from_snapshot=True)
 
     assert shop.settle() is DEPLOYED
-    assert len({*shop.homes.values(), *shop.list_nodes("web")}) == 1
+    assert len({*get_homes(shop).values(), *list_running_nodes(shop, "web")}) == 1
 
 
 @pytest.mark.parametrize(
@@ -513,9 +527,9 @@ def test_homes_survive_a_new_leader(shop) -> None:
     ],
 )
 def test_only_a_sole_writer_is_guarded_against_containers(shop, spec, defaults, is_guarded) -> None:
-    shop.report("w1", "pg", "uploads", Writer="shop-db-1")
+    report_volumes(shop, "w1", "pg", "uploads", Writer="shop-db-1")
     errors = shop.plan(stack(spec), Defaults=defaults).Errors
-    shop.report("w1")
+    report_volumes(shop, "w1")
     shop.deploy(stack(spec), Defaults=defaults)
 
     labels = live_tasks(shop.view, shop.get("db"))[0].service_labels
@@ -526,6 +540,6 @@ def test_only_a_sole_writer_is_guarded_against_containers(shop, spec, defaults, 
 
 def test_container_on_a_volume_does_not_block_a_deploy_of_other_services(shop) -> None:
     shop.deploy(stack(app("db", DATA), app("web")))
-    shop.report(shop.homes["pg"], Writer="debug")
+    report_volumes(shop, get_homes(shop)["pg"], Writer="debug")
 
     assert shop.deploy(stack(app("db", DATA), app("web", image="v2"))) is DEPLOYED

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes, volume
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
@@ -19,19 +19,19 @@ def test_uploads_get_the_home_of_the_database_behind_the_migration(shop) -> None
 
     shop.deploy(stack(DB, migrate, web))
 
-    assert shop.list_nodes("web") == shop.list_nodes("db") != []
+    assert list_running_nodes(shop, "web") == list_running_nodes(shop, "db") != []
 
 
 def test_constraint_outranks_the_home_of_a_dependency(shop) -> None:
     shop.deploy(stack(DB))
-    (home,) = shop.list_nodes("db")
+    (home,) = list_running_nodes(shop, "db")
 
     shop.deploy(stack(DB, after("db", app("web", volume("uploads"), on=f"!=host-{home}"))))
 
-    assert shop.list_nodes("web") not in ([], [home])
+    assert list_running_nodes(shop, "web") not in ([], [home])
 
 
 def test_replica_of_a_database_gets_another_home(shop) -> None:
     shop.deploy(stack(DB, after("db", app("standby", volume("copy"), image="db:1"))))
 
-    assert len({*shop.list_nodes("db"), *shop.list_nodes("standby")}) == 2
+    assert len({*list_running_nodes(shop, "db"), *list_running_nodes(shop, "standby")}) == 2

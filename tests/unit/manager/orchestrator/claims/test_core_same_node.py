@@ -12,7 +12,11 @@ from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.moves.world import LOGS, PG, shop
-from tests.unit.manager.orchestrator.claims.world import DataShop, app, set_availability
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    get_pending_reason,
+    set_availability,
+)
 from tests.unit.manager.stacks.harness import CANARY, stack
 
 __all__ = ["shop"]
@@ -56,7 +60,7 @@ def test_stack_waits_for_its_data_during_a_drain(shop):
 
     set_availability(shop, home, NodeAvailability.DRAIN)
     assert list_nodes(shop) == []
-    reason = DataShop.get_reason(shop, "proxy")
+    reason = get_pending_reason(shop, "proxy")
     assert reason.startswith(f"waits for the volume pg on host-{home}, which is drained")
 
     set_availability(shop, home, NodeAvailability.ACTIVE)

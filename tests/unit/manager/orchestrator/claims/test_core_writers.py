@@ -16,7 +16,14 @@ from skep.api.types.claims import SINGLE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSpec
 from tests.stateful.invariants import live_tasks
-from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    get_pending_reason,
+    list_running_nodes,
+    volume,
+)
 from tests.unit.manager.stacks.harness import stack
 
 DATA, SHARED = volume("pg"), volume("pg", use="shared")
@@ -106,10 +113,12 @@ def test_older_level_runs_updates_and_restarts_two_servers_on_one_volume(shop, n
         assert shop.deploy(stack(*specs)) is DeployState.DEPLOYED
 
     for availability in ("drain", "active"):
-        shop.change_node(shop.homes["pg"], Availability=availability)
+        change_node_spec(shop, get_homes(shop)["pg"], Availability=availability)
         shop.wait(10)
 
-    assert [node for name in {*names} for node in shop.list_nodes(name)] == [shop.homes["pg"]] * 2
+    assert [node for name in {*names} for node in list_running_nodes(shop, name)] == [
+        get_homes(shop)["pg"]
+    ] * 2
     assert [*check_writers(shop.view)] == []
 
 
@@ -133,7 +142,7 @@ def test_remedy_for_two_servers_moves_no_files(shop):
 
     assert shop.deploy(two_servers(mount=SHARED)) is DeployState.DEPLOYED
 
-    assert shop.list_nodes("a") == shop.list_nodes("b") == [shop.homes["pg"]]
+    assert list_running_nodes(shop, "a") == list_running_nodes(shop, "b") == [get_homes(shop)["pg"]]
     assert [*check_writers(shop.view)] == []
 
 
@@ -170,8 +179,8 @@ def test_scheduler_assigns_one_replica_of_a_database_without_a_plan(shop):
     shop.call(create_service(shop.env, app("db", DATA, image=MYSQL, count=2)))
     shop.wait(5)
 
-    assert len(shop.list_nodes("db")) == 1
-    assert shop.get_reason("db").startswith("waits for the volume pg, to which shop_db.")
+    assert len(list_running_nodes(shop, "db")) == 1
+    assert get_pending_reason(shop, "db").startswith("waits for the volume pg, to which shop_db.")
 
 
 def test_waiting_service_gets_the_data_only_once_its_writer_is_removed(shop):
@@ -180,14 +189,14 @@ def test_waiting_service_gets_the_data_only_once_its_writer_is_removed(shop):
     shop.wait(2)
 
     for availability in ("drain", "active"):
-        shop.change_node(shop.homes["pg"], Availability=availability)
+        change_node_spec(shop, get_homes(shop)["pg"], Availability=availability)
         shop.wait(10)
 
     assert shop.deploy(stack(app("db", DATA, image="mysql:9"))) is DeployState.DEPLOYED
-    assert shop.list_nodes("copy") == []
+    assert list_running_nodes(shop, "copy") == []
     shop.call(remove_service(shop.env, shop.get("db").id))
     shop.wait(10)
-    assert shop.list_nodes("copy") == [shop.homes["pg"]]
+    assert list_running_nodes(shop, "copy") == [get_homes(shop)["pg"]]
 
 
 def test_servers_that_already_share_a_volume_keep_running_and_are_reported(shop):

@@ -16,12 +16,13 @@ from tests.unit.manager.data.groups import (
     ROWS,
     groups_fixture,  # noqa: F401 - a fixture
 )
+from tests.unit.manager.orchestrator.claims.world import get_pending_reason, release_claims
 
 
 def test_waiting_member_is_told_to_clone_and_not_to_restore(groups):
     groups.lose(lost := groups.home(1))
 
-    assert groups.get_reason("db").endswith(
+    assert get_pending_reason(groups, "db").endswith(
         f"bring the node back; or replace the member with `skep node recover host-{lost}`"
     )
 
@@ -32,7 +33,7 @@ def test_release_of_a_volume_frees_the_whole_member_and_keeps_the_backups(groups
     groups.add_node()
     groups.lose(groups.home(slot))
 
-    groups.release(ROWS[slot])
+    release_claims(groups, ROWS[slot])
     groups.wait(10)
 
     assert (groups.home(slot), groups.rows) == ("w4", ["new"] * 3)
@@ -44,7 +45,7 @@ def test_release_is_refused_while_the_rest_of_the_group_may_lack_the_data(groups
     groups.lose(groups.home(2))
 
     with pytest.raises(Conflict, match="may have the last copy"):
-        groups.release("shop_db.2")
+        release_claims(groups, "shop_db.2")
 
 
 def test_two_members_get_no_common_home(groups):

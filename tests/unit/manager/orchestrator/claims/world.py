@@ -46,38 +46,47 @@ class DataShop(Shop):
             if self.volume_nodes is not None:
                 check_volumes_stay_on_one_node(self, self.volume_nodes)
 
-    @property
-    def homes(self):
-        return {claim.Name: claim.NodeID for claim in list_claims(self.env)}
-
-    def list_nodes(self, name):
-        tasks = live_tasks(self.view, self.get(name))
-        return sorted(task.node_id for task in tasks if task.status.State is TaskState.RUNNING)
-
-    def get_reason(self, name):
-        tasks = live_tasks(self.view, self.get(name))
-        (reason,) = {task.status.Err for task in tasks if task.status.State < TaskState.RUNNING}
-        return reason
-
-    def change_node(self, node_id, **fields):
-        def change(node):
-            return replace(node, spec=replace(node.spec, **fields))
-
-        self.call(self.leader.change_node(node_id, change))
-
-    def report(self, node_id, *created, **fields):
-        """Create volumes on a node, and report all that it has."""
-        disk = self.agents[node_id].disk
-        disk.volumes.update(created)
-        volumes = [ReportedVolume(Name=name, **fields) for name in sorted(disk.volumes)]
-        self.call(store_report(self.leader.store, node_id, InventoryReport(Volumes=volumes)))
-
     def release(self, *names):
+        release_claims(self, *names)
         for name in names:
-            self.call(release_claim(self.env, name))
             (self.volume_nodes or {}).pop(name, None)
 
 
+def release_claims(shop, *names):
+    for name in names:
+        shop.call(release_claim(shop.env, name))
+
+
+def get_homes(shop):
+    return {claim.Name: claim.NodeID for claim in list_claims(shop.env)}
+
+
+def list_running_nodes(shop, name):
+    tasks = live_tasks(shop.view, shop.get(name))
+    return sorted(task.node_id for task in tasks if task.status.State is TaskState.RUNNING)
+
+
+def get_pending_reason(shop, name):
+    tasks = live_tasks(shop.view, shop.get(name))
+    (reason,) = {task.status.Err for task in tasks if task.status.State < TaskState.RUNNING}
+    return reason
+
+
+def change_node_spec(shop, node_id, **fields):
+    def change(node):
+        return replace(node, spec=replace(node.spec, **fields))
+
+    shop.call(shop.leader.change_node(node_id, change))
+
+
+def report_volumes(shop, node_id, *created, **fields):
+    """Create volumes on a node, and report all that it has."""
+    disk = shop.agents[node_id].disk
+    disk.volumes.update(created)
+    volumes = [ReportedVolume(Name=name, **fields) for name in sorted(disk.volumes)]
+    shop.call(store_report(shop.leader.store, node_id, InventoryReport(Volumes=volumes)))
+
+
 def set_availability(shop, node_id, availability):
-    DataShop.change_node(shop, node_id, Availability=availability)
+    change_node_spec(shop, node_id, Availability=availability)
     shop.wait(30)

@@ -1,4 +1,7 @@
-"""Seal values and deploy them on the simulated cluster."""
+"""Seal values and deploy them on the simulated cluster.
+
+Each scope has a deployer of its own name. A file is a dictionary of lines, by variable.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from skep.api.types.sealed_secrets import ResealRequest, SealedLine, SealedSecre
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackSpec
 from tests.fakes.access import build_rights
-from tests.unit.manager.stacks.harness import Shop, service
+from tests.unit.manager.stacks.harness import service
 
 
 def to_file(lines, name="shop_key", key="key"):
@@ -27,51 +30,50 @@ def to_file(lines, name="shop_key", key="key"):
     return SealedSecret(Name=name, Key=key, File="key.sealed", Lines=rows)
 
 
-class SealedShop(Shop):
-    """Each scope has a deployer of its own name. A file is a dictionary of lines, by variable."""
+def get_key_data(shop):
+    return shop.view.secrets.find(name="shop_key").spec.Data
 
-    @property
-    def data(self):
-        return self.view.secrets.find(name="shop_key").spec.Data
 
-    @property
-    def variables(self):
-        return parse_env_secret(self.data)
+def get_key_variables(shop):
+    return parse_env_secret(get_key_data(shop))
 
-    def apply(self, **stacks):
-        """Set a policy with these scopes; without any, remove the policy."""
-        policy = AccessPolicy(
-            Scopes=[AccessScope(Name=name, Stacks=stacks[name].split()) for name in stacks],
-            Grants=[Grant(User=name, Role="deployer", Scope=name) for name in stacks],
-        )
-        stored = policy if stacks else None
-        self.call(self.env.store.update(lambda tx: store_policy(tx, stored, new_object_id)))
 
-    def env_of(self, user):
-        if not user:
-            return self.env
-        rights = build_rights(get_access_policy(self.view), user)
-        return restrict_env(self.env, rights, find_operation("POST", "/stacks/shop/seal")[0])
+def set_scopes(shop, /, **stacks):
+    """Set a policy with these scopes; without any, remove the policy."""
+    policy = AccessPolicy(
+        Scopes=[AccessScope(Name=name, Stacks=stacks[name].split()) for name in stacks],
+        Grants=[Grant(User=name, Role="deployer", Scope=name) for name in stacks],
+    )
+    stored = policy if stacks else None
+    shop.call(shop.env.store.update(lambda tx: store_policy(tx, stored, new_object_id)))
 
-    def seal(self, data=b"value", *, stack="shop", key="key", name="", user="", **variables):
-        values = {variable: text.encode() for variable, text in variables.items()} or {"": data}
-        request = SealRequest(Name=name or f"{stack}_{key}", Key=key, Values=values)
-        return self.call(seal_values(self.env_of(user), stack, request)).Values
 
-    def reseal(self, lines, *, stack="shop", user="", **options):
-        request = ResealRequest(Secret=to_file(lines, f"{stack}_key"), **options)
-        return lines | self.call(reseal_values(self.env_of(user), stack, request)).Values
+def env_of(shop, user):
+    if not user:
+        return shop.env
+    rights = build_rights(get_access_policy(shop.view), user)
+    return restrict_env(shop.env, rights, find_operation("POST", "/stacks/shop/seal")[0])
 
-    def release(self, lines, image="v1", *, stack="shop", key="key", name="", user="", **options):
-        """Deploy a service with a sealed secret, and wait for the end."""
-        name = name or f"{stack}_{key}"
-        web = service("web", image, secrets=(name,))
-        web = replace(web, Name=f"{stack}_web", Labels={NAMESPACE_LABEL: stack})
-        spec = StackSpec(Name=stack, Services=[web], Secrets=[SecretSpec(Name=name)])
-        request = StackDeployRequest(
-            Spec=spec, SealedSecrets=[to_file(lines, name, key)], **options
-        )
-        response = self.call(deploy_stack(self.env_of(user), request, SYSTEM))
-        if stack == "shop":
-            self.settle()
-        return response
+
+def seal(shop, data=b"value", *, stack="shop", key="key", name="", user="", **variables):
+    values = {variable: text.encode() for variable, text in variables.items()} or {"": data}
+    request = SealRequest(Name=name or f"{stack}_{key}", Key=key, Values=values)
+    return shop.call(seal_values(env_of(shop, user), stack, request)).Values
+
+
+def reseal(shop, lines, *, stack="shop", user="", **options):
+    request = ResealRequest(Secret=to_file(lines, f"{stack}_key"), **options)
+    return lines | shop.call(reseal_values(env_of(shop, user), stack, request)).Values
+
+
+def deploy_sealed(shop, lines, image="v1", *, stack="shop", key="key", name="", user="", **options):
+    """Deploy a service with a sealed secret, and wait for the end."""
+    name = name or f"{stack}_{key}"
+    web = service("web", image, secrets=(name,))
+    web = replace(web, Name=f"{stack}_web", Labels={NAMESPACE_LABEL: stack})
+    spec = StackSpec(Name=stack, Services=[web], Secrets=[SecretSpec(Name=name)])
+    request = StackDeployRequest(Spec=spec, SealedSecrets=[to_file(lines, name, key)], **options)
+    response = shop.call(deploy_stack(env_of(shop, user), request, SYSTEM))
+    if stack == "shop":
+        shop.settle()
+    return response

@@ -18,12 +18,21 @@ from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenie
 from skep.api.sealed_values import parse_sealed_value
 from skep.api.types.contents import ContentVersion
 from skep.api.types.secrets import SecretSpec
-from tests.unit.manager.secrets.sealed.harness import SealedShop
+from tests.unit.manager.secrets.sealed.harness import (
+    deploy_sealed,
+    env_of,
+    get_key_data,
+    get_key_variables,
+    reseal,
+    seal,
+    set_scopes,
+)
+from tests.unit.manager.stacks.harness import Shop
 
 
 @pytest.fixture
 def shop():
-    with closing(SealedShop()) as cluster:
+    with closing(Shop()) as cluster:
         yield cluster
 
 
@@ -36,21 +45,21 @@ def edit(lines, **fields):
 
 
 def test_whole_file_arrives_byte_for_byte(shop):
-    shop.release(shop.seal(bytes(range(256))))
+    deploy_sealed(shop, seal(shop, bytes(range(256))))
 
-    assert shop.data == bytes(range(256))
+    assert get_key_data(shop) == bytes(range(256))
 
 
 def test_variables_arrive_unchanged(shop):
     variables = {"A": ' it\'s "$x" ${y} $$ \\n \\ #ä\r\n', "EMPTY": "", "export": "{", "b.c": "="}
 
-    shop.release(shop.seal(**variables))
+    deploy_sealed(shop, seal(shop, **variables))
 
-    assert shop.variables == variables
+    assert get_key_variables(shop) == variables
 
 
 def test_lines_show_neither_equal_values_nor_a_passwords_length(shop):
-    lines = [shop.seal(data)[""] for data in (b"a", b"a", b"a" * 63)]
+    lines = [seal(shop, data)[""] for data in (b"a", b"a", b"a" * 63)]
 
     assert (len({*lines}), len({*map(len, lines)})) == (3, 1)
 
@@ -67,7 +76,7 @@ def test_lines_show_neither_equal_values_nor_a_passwords_length(shop):
 )
 def test_line_opens_in_no_other_stack_or_secret(shop, place, reason):
     with refused(f"key.sealed:1: .*{reason}"):
-        shop.release(shop.seal(), **place)
+        deploy_sealed(shop, seal(shop), **place)
 
     assert shop.secrets == {}
 
@@ -75,72 +84,74 @@ def test_line_opens_in_no_other_stack_or_secret(shop, place, reason):
 @pytest.mark.parametrize("variable", ["B", "a", ""])
 def test_line_opens_as_no_other_variable(shop, variable):
     with refused("another secret or variable"):
-        shop.release({variable: shop.seal(A="value")["A"]})
+        deploy_sealed(shop, {variable: seal(shop, A="value")["A"]})
 
 
 def test_line_opens_in_no_other_cluster(shop):
-    lines = shop.seal()
+    lines = seal(shop)
 
-    with closing(SealedShop()) as other, refused("lacks the key"):
-        other.release(lines)
+    with closing(Shop()) as other, refused("lacks the key"):
+        deploy_sealed(other, lines)
 
 
 def test_edited_line_neither_opens_nor_reseals(shop):
-    shop.apply(production="shop", previews="shop-pr-*")
-    own = parse_sealed_value(shop.seal(stack="shop-pr-*", user="previews")[""])
-    moved = edit(shop.seal(), stack=own.stack, scope_id=own.scope_id)
+    set_scopes(shop, production="shop", previews="shop-pr-*")
+    own = parse_sealed_value(seal(shop, stack="shop-pr-*", user="previews")[""])
+    moved = edit(seal(shop), stack=own.stack, scope_id=own.scope_id)
 
     for lines in (moved, *({"": str(own)[:-cut]} for cut in (1, 2, 3, 4))):
-        for operation in (shop.release, shop.reseal):
+        for operation in (deploy_sealed, reseal):
             with refused("has been edited"):
-                operation(lines, stack="shop-pr-1", user="previews")
+                operation(shop, lines, stack="shop-pr-1", user="previews")
 
 
 def test_patterns_line_opens_in_its_stacks_even_under_a_shortened_name(shop):
-    shop.apply(previews="shop-pr-* shop-prod")
+    set_scopes(shop, previews="shop-pr-* shop-prod")
     key, long_stack = "k" * 30, "shop-pr-" + "x" * 32
-    lines = shop.seal(stack="shop-pr-*", key=key, user="previews")
+    lines = seal(shop, stack="shop-pr-*", key=key, user="previews")
 
-    shop.release(lines, stack="shop-pr-1", key=key, user="previews")
+    deploy_sealed(shop, lines, stack="shop-pr-1", key=key, user="previews")
     shortened = derive_name(f"{long_stack}_{key}", f"{long_stack}_{key}")
-    shop.release(lines, stack=long_stack, key=key, name=shortened, user="previews")
+    deploy_sealed(shop, lines, stack=long_stack, key=key, name=shortened, user="previews")
 
     assert [secret.spec.Data for secret in shop.view.secrets] == [b"value"] * 2
     with refused("not for shop-prod"):
-        shop.release(lines, stack="shop-prod", key=key, user="previews")
+        deploy_sealed(shop, lines, stack="shop-prod", key=key, user="previews")
 
 
 def test_resealing_does_not_widen_a_line_to_a_pattern(shop):
     with refused("for the stack shop-pr-1"):
-        shop.reseal(shop.seal(stack="shop-pr-1"), stack="shop-pr-*", HandOver=True)
+        reseal(shop, seal(shop, stack="shop-pr-1"), stack="shop-pr-*", HandOver=True)
 
 
 @pytest.mark.parametrize("stack", ["shop", "shop-*", "blog"])
 def test_deployer_seals_only_for_its_scope(shop, stack):
-    shop.apply(production="shop", previews="shop-pr-*")
+    set_scopes(shop, production="shop", previews="shop-pr-*")
 
     with pytest.raises(PermissionDenied):
-        shop.seal(stack=stack, user="previews")
+        seal(shop, stack=stack, user="previews")
 
 
 def test_pattern_across_scopes_is_refused(shop):
-    lines = shop.seal(stack="shop-*")
-    shop.apply(previews="shop-pr-*")
+    lines = seal(shop, stack="shop-*")
+    set_scopes(shop, previews="shop-pr-*")
 
     with refused("another scope"):
-        shop.release(lines, stack="shop-pr-1")
+        deploy_sealed(shop, lines, stack="shop-pr-1")
     with refused("not all in one scope"):
-        shop.seal(stack="shop-*")
+        seal(shop, stack="shop-*")
 
 
 @pytest.mark.parametrize("target", ["shop-pr-*", "shop-pr-1"])
 def test_pattern_of_a_first_policy_needs_a_hand_over(shop, target):
-    lines = shop.seal(stack=target)
-    shop.apply(team="shop-pr-*")
+    lines = seal(shop, stack=target)
+    set_scopes(shop, team="shop-pr-*")
 
     with refused("another scope"):
-        shop.release(lines, stack="shop-pr-1", user="team")
-    shop.release(shop.reseal(lines, stack=target, HandOver=True), stack="shop-pr-1", user="team")
+        deploy_sealed(shop, lines, stack="shop-pr-1", user="team")
+    deploy_sealed(
+        shop, reseal(shop, lines, stack=target, HandOver=True), stack="shop-pr-1", user="team"
+    )
 
 
 @pytest.mark.parametrize(
@@ -149,37 +160,37 @@ def test_pattern_of_a_first_policy_needs_a_hand_over(shop, target):
 )
 @pytest.mark.parametrize("successor", ["team", "other"])
 def test_later_scope_needs_a_hand_over(shop, entry, stack, is_before_policy, successor):
-    early = shop.seal(stack=entry)
-    shop.apply(team=entry)
-    lines = early if is_before_policy else shop.seal(stack=entry, user="team")
-    shop.release(lines, stack=stack, user="team")
+    early = seal(shop, stack=entry)
+    set_scopes(shop, team=entry)
+    lines = early if is_before_policy else seal(shop, stack=entry, user="team")
+    deploy_sealed(shop, lines, stack=stack, user="team")
     shop.wait(60)
     if successor == "team":
-        shop.apply()
-    shop.apply(**{successor: entry})
+        set_scopes(shop)
+    set_scopes(shop, **{successor: entry})
 
     for user in ("", successor):
-        for operation in (shop.release, shop.reseal):
+        for operation in (deploy_sealed, reseal):
             with refused("another scope"):
-                operation(lines, stack=stack, user=user)
+                operation(shop, lines, stack=stack, user=user)
     with pytest.raises(PermissionDenied):
-        shop.reseal(lines, stack=entry, user=successor, HandOver=True)
-    lines = shop.reseal(lines, stack=entry, HandOver=True)
-    assert shop.release(lines, stack=stack, user=successor).IsUnchanged
+        reseal(shop, lines, stack=entry, user=successor, HandOver=True)
+    lines = reseal(shop, lines, stack=entry, HandOver=True)
+    assert deploy_sealed(shop, lines, stack=stack, user=successor).IsUnchanged
 
 
 def test_line_from_between_two_policies_opens_only_without_a_scope(shop):
-    shop.apply(team="shop")
-    shop.apply()
-    shop.release(lines := shop.seal())
-    shop.apply(team="shop")
+    set_scopes(shop, team="shop")
+    set_scopes(shop)
+    deploy_sealed(shop, lines := seal(shop))
+    set_scopes(shop, team="shop")
 
     with refused("another scope"):
-        shop.release(lines)
+        deploy_sealed(shop, lines)
 
 
 def test_routes_of_secrets_refuse_a_sealed_line(shop):
-    shop.release(lines := shop.seal(A="value"))
+    deploy_sealed(shop, lines := seal(shop, A="value"))
     data, env = lines["A"].encode(), shop.env
     version = shop.view.secrets.find(name="shop_key").meta.version_index
     update = SecretSpec(Name="shop_key", Data=data, Labels={"skep.rotate": "auto"})
@@ -193,7 +204,7 @@ def test_routes_of_secrets_refuse_a_sealed_line(shop):
         with refused("the content is sealed"):
             shop.call(request)
     with refused("sealed already"):
-        shop.seal(data)
+        seal(shop, data)
 
 
 @pytest.mark.parametrize(
@@ -211,26 +222,26 @@ def test_routes_of_secrets_refuse_a_sealed_line(shop):
 )
 def test_invalid_request_creates_no_key_and_quotes_no_value(shop, options):
     with pytest.raises(InvalidArgument) as error:
-        shop.seal(**options)
+        seal(shop, **options)
 
     assert ("hunter2" in error.value.message, list_keys(shop.env)) == (False, [])
 
 
 def test_old_key_opens_until_it_is_retired(shop):
-    lines = shop.seal()
+    lines = seal(shop)
     shop.wait(1)
     new, old = shop.call(rotate_key(shop.env))
-    shop.release(lines)
-    resealed = shop.reseal(lines)
+    deploy_sealed(shop, lines)
+    resealed = reseal(shop, lines)
 
     shop.call(retire_key(shop.env, old.ID))
 
     assert parse_sealed_value(resealed[""]).key_id == new.ID
-    assert (shop.release(resealed).IsUnchanged, shop.reseal(resealed)) == (True, resealed)
+    assert (deploy_sealed(shop, resealed).IsUnchanged, reseal(shop, resealed)) == (True, resealed)
     assert shop.view.sealing_keys.require(old.ID).key == b""
-    for operation in (shop.release, shop.reseal):
+    for operation in (deploy_sealed, reseal):
         with refused("is retired"):
-            operation(lines)
+            operation(shop, lines)
 
 
 def test_active_or_unknown_key_cannot_be_retired(shop):
@@ -242,11 +253,11 @@ def test_active_or_unknown_key_cannot_be_retired(shop):
 
 
 def test_deployer_creates_only_the_first_key(shop):
-    shop.apply(team="shop")
-    shop.seal(user="team")
+    set_scopes(shop, team="shop")
+    seal(shop, user="team")
 
     with pytest.raises(PermissionDenied):
-        shop.call(rotate_key(shop.env_of("team")))
+        shop.call(rotate_key(env_of(shop, "team")))
 
 
 def test_each_change_of_the_keys_calls_for_a_backup(shop):
@@ -260,8 +271,8 @@ def test_each_change_of_the_keys_calls_for_a_backup(shop):
 
 
 def test_deploy_names_a_changed_variable_and_no_value(shop):
-    shop.release(shop.seal(DOOR="hunter1"))
+    deploy_sealed(shop, seal(shop, DOOR="hunter1"))
 
-    response = msgspec.json.encode(shop.release(shop.seal(DOOR="hunter2")))
+    response = msgspec.json.encode(deploy_sealed(shop, seal(shop, DOOR="hunter2")))
 
     assert (b"DOOR" in response, b"hunter" in response) == (True, False)

@@ -21,7 +21,7 @@ from skep.api.types.restores import VolumeRestoreRequest
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import labels, mount, refused, replicas
 from tests.unit.manager.data.backups.world import S3, BackupShop, backup, volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -91,7 +91,7 @@ def test_tasks_avoid_the_nodes_with_a_namesake(shop, free):
 
     shop.deploy(stack(app("db", volume("pg"))))
 
-    assert shop.list_nodes("db") == [free]
+    assert list_running_nodes(shop, "db") == [free]
 
 
 def test_deploy_backs_up_the_younger_volume(shop):

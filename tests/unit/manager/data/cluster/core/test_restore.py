@@ -17,7 +17,12 @@ from skep.api.types.tasks import Placement
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.backups.world import volume
-from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    list_running_nodes,
+)
 from tests.unit.manager.stacks.harness import stack
 
 
@@ -46,8 +51,8 @@ def test_active_operations_fail_and_hold_no_claims(shop):
 @pytest.mark.parametrize(("labels", "waits"), [({"schedule": "@yearly"}, True), ({}, False)])
 def test_service_without_a_home_waits_if_its_volume_may_have_a_backup(shop, labels, waits):
     shop.deploy(stack(app("db", volume("pg", **labels))), Defaults=StackDefaults.V0_3)
-    [node_id] = shop.list_nodes("db")
-    assert shop.homes == {}
+    [node_id] = list_running_nodes(shop, "db")
+    assert get_homes(shop) == {}
     for lost_id in NODES:
         shop.cut_off(lost_id, loses_power=True)
 
@@ -56,7 +61,7 @@ def test_service_without_a_home_waits_if_its_volume_may_have_a_backup(shop, labe
     shop.reconnect(new_id)
     shop.wait(60)
 
-    assert shop.homes == ({"pg": node_id} if waits else {})
+    assert get_homes(shop) == ({"pg": node_id} if waits else {})
     assert shop.agents[new_id].disk.volumes == (set() if waits else {"pg"})
 
 
@@ -73,7 +78,7 @@ def test_reserved_claim_counts_as_data(shop):
 
 
 def test_new_node_takes_the_labels_and_the_place_of_its_namesake_once(shop):
-    shop.change_node("w1", Labels={"zone": "a", "disk": "ssd"})
+    change_node_spec(shop, "w1", Labels={"zone": "a", "disk": "ssd"})
 
     def restore(tx):
         former = tx.nodes.require("w1")

@@ -25,7 +25,7 @@ def map_lags(groups, lags):
     return {task.node_id: {task.id: lags[task.slot]} for task in tasks if task.slot in lags}
 
 
-def check(groups, after_s=0, lags=None):
+def check(groups, after_s=0.1, lags=None):
     groups.wait(after_s)
     findings = check_replication(
         groups.view, map_lags(groups, lags or {}), groups.env.store.now_ns()

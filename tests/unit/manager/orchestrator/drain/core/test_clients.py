@@ -7,7 +7,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
-from tests.unit.manager.orchestrator.claims.world import DataShop, app, volume
+from tests.unit.manager.orchestrator.claims.world import DataShop, app, list_running_nodes, volume
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
@@ -28,7 +28,7 @@ def deploy(shop, *mounts, database=DATABASE, **options):
     )
     for agent in shop.agents.values():
         agent.start_times_s["v1"] = 10
-    [home] = shop.list_nodes("db")
+    [home] = list_running_nodes(shop, "db")
     return home
 
 
@@ -54,24 +54,27 @@ def test_database_runs_until_its_clients_run_elsewhere(shop, database, order):
     drain(shop, home)
 
     assert (plan.Moves[-1].Name, plan.Moves[-1].IsForced) == ("shop_db.1", False)
-    assert shop.list_nodes("db") == [home]
+    assert list_running_nodes(shop, "db") == [home]
     assert inspect_drain(shop.env, home).Tasks[0].Reason == "runs until its clients have moved"
     shop.wait(30)
-    assert (inspect_drain(shop.env, home).State, len(shop.list_nodes("web"))) == ("complete", 4)
+    assert (inspect_drain(shop.env, home).State, len(list_running_nodes(shop, "web"))) == (
+        "complete",
+        4,
+    )
 
 
 def test_database_waits_for_a_client_on_another_draining_node(shop):
     home = deploy(shop, count=1)
-    [other] = shop.list_nodes("web")
+    [other] = list_running_nodes(shop, "web")
 
     drain(shop, other, home)
 
-    assert shop.list_nodes("db") == [home] != [other]
+    assert list_running_nodes(shop, "db") == [home] != [other]
 
 
 def test_database_waits_for_a_job_that_may_finish(shop):
     shop.deploy(stack(DATABASE))
-    [home] = shop.list_nodes("db")
+    [home] = list_running_nodes(shop, "db")
     shop.agents[home].planned_exits["v1"] = 20, TaskState.COMPLETE
     shop.start(
         stack(DATABASE, app("migrate", mode=job(1), on=f"==host-{home}", networks=("back",)))
@@ -80,7 +83,7 @@ def test_database_waits_for_a_job_that_may_finish(shop):
 
     drain(shop, home)
 
-    assert shop.list_nodes("db") == [home]
+    assert list_running_nodes(shop, "db") == [home]
     shop.wait(20)
     assert inspect_drain(shop.env, home).State == "complete"
 
@@ -97,7 +100,7 @@ def test_tasks_that_cannot_leave_do_not_wait_for_each_other(shop):
 def test_task_of_another_network_is_no_client(shop):
     drain(shop, deploy(shop, networks=("front",)))
 
-    assert shop.list_nodes("db") == []
+    assert list_running_nodes(shop, "db") == []
 
 
 def test_deadline_ends_the_wait(shop):
@@ -105,7 +108,7 @@ def test_deadline_ends_the_wait(shop):
 
     drain(shop, home, Deadline=2 * SECOND_NS)
 
-    assert (inspect_drain(shop.env, home).State, shop.list_nodes("db")) == ("forced", [])
+    assert (inspect_drain(shop.env, home).State, list_running_nodes(shop, "db")) == ("forced", [])
 
 
 def test_older_compatibility_level_stops_the_database_at_once(shop):
@@ -113,4 +116,4 @@ def test_older_compatibility_level_stops_the_database_at_once(shop):
 
     drain(shop, deploy(shop))
 
-    assert shop.list_nodes("db") == []
+    assert list_running_nodes(shop, "db") == []
