@@ -88,7 +88,7 @@ BESIDE_CANARY: Final = PhasePolicy(
     waits_for=frozenset({Symptom.RECENT_FAILURE}),
 )
 RESULT: Final = PhasePolicy(
-    phase="the exit code of a deploy or a rollback",
+    phase="the exit code of a deploy, a rollback or a rotation",
     fails_on=frozenset({Symptom.ERRORS}),
     waits_for=frozenset({Symptom.UNKNOWN_ERRORS}),
 )

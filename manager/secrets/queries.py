@@ -7,9 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.raft.proposals import NotLeader
+from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import get_expiry
 from manager.secrets.core.progress import assess_rotation
+from manager.secrets.core.requests import assess_requests
 from manager.secrets.core.revocations import (
     list_revocations,
 )
@@ -29,7 +32,7 @@ from manager.state.queries.secret_versions import (
     list_versions,
 )
 from manager.state.refs import resolve
-from skep.api.types.contents import HistoryEntry, RotationStatus, VersionUse
+from skep.api.types.contents import HistoryEntry, RotationErrors, RotationStatus, VersionUse
 from skep.process.times import to_api_time
 
 _NAMES_PER_YIELD: Final = 50
@@ -120,6 +123,15 @@ def inspect_rotation(
         IsCurrent=not is_older_version(version),
         Services=assess_rotation(view, version.id, other_ids, now_ns),
     )
+
+
+def inspect_errors(env: RolloutsEnv, kind: SecretOrConfigKind[T], ref: str) -> RotationErrors:
+    """Return the errors since a rotation. Errors: a NotFound subclass, AmbiguousRef, NotLeader."""
+    if (verdicts := env.traffic_verdicts()) is None:
+        raise NotLeader
+    view = env.store.view()
+    version = resolve(kind.table, view.rows(kind.table), ref)
+    return assess_requests(view, version, verdicts, env.store.now_ns())
 
 
 def resolve_versions(view: View | Transaction, kind: SecretOrConfigKind[T], ref: str) -> list[T]:

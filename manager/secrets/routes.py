@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from manager.routing.dependencies import Cluster, Query, body
+from manager.rollouts.env import RolloutsEnv
+from manager.routing.dependencies import Cluster, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.operations import (
@@ -20,7 +21,13 @@ from manager.secrets.operations import (
     remove_object,
     update_secret_or_config,
 )
-from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage
+from manager.secrets.queries import (
+    inspect_errors,
+    inspect_rotation,
+    list_all_usage,
+    list_history,
+    list_usage,
+)
 from manager.secrets.revoke import revoke_version
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import (
@@ -42,6 +49,7 @@ from skep.api.types.contents import (
     RevokeResponse,
     RollbackRequest,
     RotateResponse,
+    RotationErrors,
     RotationPlan,
     RotationStatus,
     VersionUse,
@@ -53,6 +61,7 @@ _TEMPLATING_SINCE = (1, 37)
 
 router = APIRouter()
 
+_LeaderEnv = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 _PlanBody = Annotated[ContentVersion, body(ContentVersion)]
 _RollbackBody = Annotated[RollbackRequest, body(RollbackRequest, optional=True)]
 
@@ -146,6 +155,11 @@ def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
         """Show the progress of a version's rotation in each service."""
         view, now_ns = env.store.view(), env.store.now_ns()
         return JsonResponse(await asyncio.to_thread(inspect_rotation, view, kind, ref, now_ns))
+
+    @router.get(f"{prefix}/{{ref}}/errors", openapi_extra=describe(RotationErrors))
+    async def get_errors(ref: str, env: _LeaderEnv) -> JsonResponse:
+        """List the services whose requests have been failing since they took a version."""
+        return JsonResponse(inspect_errors(env, kind, ref))
 
     # A separate route: an older leader would ignore a dry-run parameter on /rotate, and rotate.
     @router.post(f"{prefix}/{{ref}}/plan", openapi_extra=describe(RotationPlan))

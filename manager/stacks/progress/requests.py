@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from msgspec.structs import replace
 
 from manager.releases.evidence import ReleaseEvidence, RequestErrors
 from manager.releases.judge import DOUBT_NS, Ruling, is_recent_error, judge
 from manager.releases.policies import RESULT
+from manager.releases.requests import (
+    DETECTION_NS,
+    START_TOLERANCE_NS,
+    count_requests_after,
+    find_present_problem,
+)
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem, TrafficVerdicts
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.outages import find_disruption_end_ns, find_outage_end_ns
@@ -24,17 +30,10 @@ from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import DeployState, FailingService, StackErrors
 from skep.api.types.tasks import TaskState
-from skep.process.times import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS
 
 TrafficProblems: TypeAlias = Mapping[str, Sequence[TrafficProblem]]
 """The leader's current findings about traffic, by service id."""
-
-_DETECTION_NS: Final = 20 * SECOND_NS
-"""Enough for the leader to notice that all requests fail, at about one request a second."""
-_REPORT_DELAY_NS: Final = 7 * SECOND_NS
-"""Enough for every gateway's next report, with the default heartbeat."""
-_START_TOLERANCE_NS: Final = 5 * SECOND_NS
-"""A problem's start is an estimate, which may precede a deploy whose first task fails at once."""
 
 
 def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: int) -> StackErrors:
@@ -46,7 +45,7 @@ def assess_requests(view: View, stack: str, verdicts: TrafficVerdicts, now_ns: i
         errors = _find_present_errors(revision, service, verdicts, now_ns)
         evidence = ReleaseEvidence(now_ns=now_ns, errors=errors, errors_due_ns=due_ns)
         if revision is not None and _is_ended_rollback(revision):
-            evidence = _after_rollback(evidence, revision.progress_ns, service, verdicts)
+            evidence = count_requests_after(evidence, revision.progress_ns, service.id, verdicts)
         judgment = judge(evidence, RESULT)
         if judgment.ruling is Ruling.FAIL:
             failing.append(FailingService(Name=service.spec.Name, Message=judgment.message))
@@ -107,9 +106,7 @@ def with_earlier_errors(
 def _find_present_errors(
     revision: StackRevision | None, service: Service, verdicts: TrafficVerdicts, now_ns: int
 ) -> RequestErrors | None:
-    """Return a service's errors, even if `skep status` still takes them for a burst."""
-    burst = verdicts.error_bursts.get(service.id)
-    problem = find_ongoing_errors(verdicts.problems, service, now_ns) or burst
+    problem = find_present_problem(verdicts, service.id, now_ns)
     if problem is None:
         return None
     # The canary of a fix runs beside the failing release, which only its promotion ends.
@@ -122,22 +119,6 @@ def _find_present_errors(
 def _is_ended_rollback(revision: StackRevision) -> bool:
     is_restored = revision.state is DeployState.DEPLOYED and revision.restored_number > 0
     return is_restored or revision.state is DeployState.ROLLED_BACK
-
-
-def _after_rollback(
-    evidence: ReleaseEvidence, end_ns: int, service: Service, verdicts: TrafficVerdicts
-) -> ReleaseEvidence:
-    """Count only the requests after a rollback's end, since the earlier ones may be its cause.
-
-    A service with traffic is undecided until their first report, and longer if that has an error.
-    """
-    errors = evidence.errors and replace(evidence.errors, since_ns=end_ns)
-    heard_ns = max(verdicts.last_request_ns.get(service.id, 0), errors.last_ns if errors else 0)
-    if verdicts.is_warming_up or verdicts.last_error_ns.get(service.id, 0) > end_ns:
-        due_ns = end_ns + _DETECTION_NS
-    else:
-        due_ns = end_ns + _REPORT_DELAY_NS if end_ns - MINUTE_NS < heard_ns <= end_ns else 0
-    return replace(evidence, errors=errors, errors_due_ns=due_ns)
 
 
 def _find_due_after_jobs_ns(
@@ -154,7 +135,7 @@ def _find_due_after_jobs_ns(
     end_ns = max((_find_run_end_ns(view, service) for service in services), default=0)
     if revision.state.is_final:  # later runs must not prolong the wait. A pause is no end.
         end_ns = min(end_ns, revision.meta.updated_ns)
-    return end_ns + _DETECTION_NS
+    return end_ns + DETECTION_NS
 
 
 def _find_run_end_ns(view: View, service: Service) -> int:
@@ -191,7 +172,7 @@ def _began_earlier(problem: TrafficProblem, revision: StackRevision) -> bool:
 
 
 def _is_before_deploy(time_ns: int, revision: StackRevision) -> bool:
-    return time_ns < revision.meta.created_ns - _START_TOLERANCE_NS
+    return time_ns < revision.meta.created_ns - START_TOLERANCE_NS
 
 
 def _find_errors(problems: TrafficProblems, service: Service) -> TrafficProblem | None:

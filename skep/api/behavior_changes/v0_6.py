@@ -178,3 +178,9 @@ COMPARED_RELOADS: Final = _gated(
     "fails, unless `skep.readiness` is `listen` or `off`",
     affects=services(predicates.reloads_files),
 )
+JUDGED_ROTATIONS: Final = _gated(
+    "the wait for a rotation, if a service's requests begin to fail with it and keep failing",
+    "exits with 0",
+    "exits with 1; the version stays",
+    affects=services(predicates.has_secrets_or_configs),
+)

@@ -6,6 +6,8 @@ from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType
 
+from skep.api.types.stacks import FailingService
+
 
 class Cause(StrEnum):
     """Why a version was created. Versions created by release 0.2 have the cause `unknown`."""
@@ -146,6 +148,16 @@ class RotationStatus(Struct, frozen=True, kw_only=True):
 
     IsCurrent: bool
     Services: list[ServiceRotation]
+
+
+class RotationErrors(Struct, frozen=True, kw_only=True):
+    """The services whose requests have been failing since they took a version.
+
+    IsUndecided: a service has only just taken it, so errors may not show yet.
+    """
+
+    Services: list[FailingService]
+    IsUndecided: bool = False
 
 
 class HistoryEntry(Struct, frozen=True, kw_only=True):

@@ -112,7 +112,7 @@ def test_leaking_worker(shop):
 
 def test_wrong_password_is_named_and_sent_once(shop):
     rotate = "skep secret rotate shop_database_url"
-    wrong = f"echo postgres://shop_a:wrong@db/shop | {rotate} -"
+    wrong = f"echo postgres://shop_a:wrong@db/shop | {rotate} - || true"
     with run_receiver(leader_of(shop.machines), shop.laptop) as receiver:
         address = f"{receiver.address}/on-call\n{(shop.laptop / 'ca.pem').read_text()}"
         (shop.laptop / "webhook-address.txt").write_text(address)

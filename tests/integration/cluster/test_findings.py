@@ -97,7 +97,8 @@ def test_wrong_password_is_named_with_its_rotation_and_its_masked_line(swarm, ma
         wait_until(lambda: has_few_errors(manager, "web"), "a low error rate", 60)
 
     with steady_requests(Connection(*route), pause_s=0.05):
-        shell.run(manager, "printf wrong-horse | skep secret rotate password -")
+        output = shell.run(manager, "printf wrong-horse | skep secret rotate password -", 1)
+        assert "requests to web fail since the rotation" in output
         finding = wait_for_finding(manager, "web", "error-rate")
         status = shell.run(swarm[1], "skep status", 1)
 

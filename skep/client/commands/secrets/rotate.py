@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_3 import ROTATION_WAITS
 from skep.api.behavior_changes.v0_4 import ROTATION_GATES
+from skep.api.behavior_changes.v0_6 import JUDGED_ROTATIONS
 from skep.api.errors import InvalidArgument
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.contents import (
@@ -24,6 +25,7 @@ from skep.api.types.contents import (
     PlannedUpdate,
     RollbackRequest,
     RotateResponse,
+    RotationErrors,
     RotationPlan,
     RotationState,
     RotationStatus,
@@ -51,9 +53,10 @@ _ACTION_DESCRIPTIONS = {
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: all tasks have the version; 1: a service or its rollout was "
-    "rolled back, or a newer version has replaced it; 3: an update is paused by a failure, or "
-    "makes no progress; 4: timed out; 5: no response from the daemon. The wait continues while a "
-    "rollout waits to be promoted; below the compatibility level 0.4.0, it ends there with 0."
+    "rolled back, requests have begun to fail, or a newer version has replaced it; 3: an update is "
+    "paused by a failure, or makes no progress; 4: timed out; 5: no response from the daemon. The "
+    "wait continues while a rollout waits to be promoted; below the compatibility level 0.4.0, it "
+    "ends there with 0."
 )
 _UNFINISHED_STATES = (RotationState.UPDATING, RotationState.ROLLING_BACK)
 _FAILED_STATES = (RotationState.ROLLED_BACK, RotationState.HALTED)
@@ -312,7 +315,23 @@ def _poll(
                 command = suggest_promotion(api, service.Service)
                 progress.warn(f"old tasks still use the previous version; waiting for `{command}`")
         return None
-    return _report_result(progress, kind, name, services)
+    exit_code = _report_result(progress, kind, name, services)
+    if exit_code is ExitCode.OK and services and not is_change_disabled(api, JUDGED_ROTATIONS):
+        return _check_requests(api, kind, name, version_id, progress)
+    return exit_code
+
+
+def _check_requests(
+    api: ApiClient, kind: str, name: str, version_id: str, progress: Progress
+) -> ExitCode | None:
+    """Fail if requests have begun to fail with the version; return None until that is known."""
+    errors = api.get(api_path(f"{kind}s", version_id, "errors"), RotationErrors)
+    for service in errors.Services:
+        progress.warn(f"requests to {service.Name} fail since the rotation: {service.Message}")
+    if errors.Services:
+        progress.warn(f"the version stays in use: go back with `skep {kind} rollback {name}`")
+        return ExitCode.FAILED
+    return None if errors.IsUndecided else ExitCode.OK
 
 
 def _format_progress(service: ServiceRotation) -> str:
