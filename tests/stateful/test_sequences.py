@@ -160,3 +160,28 @@ def test_route_goes_from_a_network_where_only_old_tasks_remain() -> None:
         assert [[*routes_of(agent)] for agent in state.cluster.agents.values()] == [[], [], []]
     finally:
         state.teardown()
+
+
+def test_rotation_stays_if_the_stable_code_of_a_rollout_has_never_worked() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy(first="auto-rollback", host="shop.test", second="canary", backlog=None)
+        state.change_strategy(kind="plain", pause_s=8, pick=0)
+        state.return_to_revision(back=4, pause_s=8, pick=0)
+        state.update_image(crashes=True, pause_s=8, pick=0)
+        state.remove_service(pause_s=8, pick=1)
+        state.change_strategy(kind="plain", pause_s=8, pick=0)
+        state.update_image(crashes=True, pause_s=8, pick=0)
+        state.rotate(name="password", pause_s=8)
+        state.replace_leader(is_restart=False, pause_s=0)
+        state.change_strategy(kind="plain", pause_s=8, pick=3)
+        state.replace_leader(is_restart=False, pause_s=0.3)
+        state.change_strategy(kind="canary", pause_s=0.3, pick=2)
+        state.return_to_revision(back=4, pause_s=0.3, pick=1)
+        state.update_image(crashes=False, pause_s=8, pick=1)
+        state.rotate(name="password", pause_s=0)
+        state.rotate(name="password", pause_s=8)
+
+        state.check_all()
+    finally:
+        state.teardown()

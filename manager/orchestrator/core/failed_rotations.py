@@ -64,8 +64,8 @@ def find_working_versions(
     failed = [t for t in tasks if t.spec_version == version.spec_version and has_failed(t)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
         return {}
-    is_release_new = stable is None and has_unfinished_update(service)
-    worked = _list_working_ids(version, tasks, max(map(_get_failure_ns, failed)), is_release_new)
+    must_have_run = stable is not None or has_unfinished_update(service)
+    worked = _list_working_ids(version, tasks, max(map(_get_failure_ns, failed)), must_have_run)
     working_versions = {
         new.id: old.id
         for new in list_stored_versions(view, ids)
@@ -105,11 +105,11 @@ def list_working_ids(task: Task, now_ns: int) -> list[str]:
 
 
 def _list_working_ids(
-    version: Service, tasks: Sequence[Task], now_ns: int, is_release_new: bool
+    version: Service, tasks: Sequence[Task], now_ns: int, must_have_run: bool
 ) -> list[str]:
     """Return the secrets and configs that worked before those of `version`; [] if none is suspect.
 
-    New code that no task has run is itself the suspect, and the update's failure action applies.
+    must_have_run:  if no task has worked with this code, the code itself is the suspect.
     """
     template = version.spec.TaskTemplate
     worked = sorted((task for task in tasks if list_working_ids(task, now_ns)), key=get_ready_ns)
@@ -118,7 +118,7 @@ def _list_working_ids(
         same_code = [task for task in worked if clear_version_ids(task.spec) == code]
         # A rotation that has succeeded stays, since the older value may have leaked.
         has_succeeded = list_working_ids(worked[-1], now_ns) == list_secret_and_config_ids(template)
-        if has_succeeded or (is_release_new and not same_code):
+        if has_succeeded or (must_have_run and not same_code):
             return []
         return list_working_ids((same_code or worked)[-1], now_ns)
     previous = version.previous_spec  # the cluster may keep no history of tasks
