@@ -17,6 +17,7 @@ from tests.support.source_packages import find_source_files
 GENERATED_FILES = sorted(
     [
         *(f"docs/reference/{name}" for name in (*GENERATED_PAGES, "upgrade-notes.md")),
+        "docs/reference/stacks.md",
         "docs/reference/verdicts.md",
         "packaging/skep.1",
     ]

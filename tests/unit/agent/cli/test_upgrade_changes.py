@@ -47,9 +47,9 @@ def report(services: list[Service] | None = None, **fields: object) -> str:
     ],
 )
 def test_affected_services_are_named(change, affected: Service) -> None:
-    plain = service("unaffected-service", {"Secrets": [{"File": {"Mode": 0o400}}, {"File": {}}]})
+    with_files = service("b", {"Secrets": [{"File": {"Mode": 0o400}}, {"File": {}}]})
 
-    text = report(level=OLD, services=[affected, plain])
+    text = report(level=OLD, services=[affected, with_files, service("unaffected-service")])
 
     assert f"{change.after}. Affected: a.\n" in text
     assert "unaffected-service" not in text
