@@ -347,7 +347,7 @@ class ServiceDraft:
         """Return how the tasks answer that a version replaces, whatever the cause."""
 
         def is_replaced(task: Task) -> bool:
-            return is_dirty(version, task, self.nodes.get(task.node_id))
+            return needs_update(version, task, self.nodes.get(task.node_id))
 
         serving = [*filter(is_target, tasks)]
         own_side = [task for task in serving if self.service_for(task) is version]

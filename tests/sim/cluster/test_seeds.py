@@ -18,7 +18,7 @@ def run_seeds(*arguments):
 # An even seed runs the schedule and then the episode of `--data`, which is too long for one test.
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
-    "options", ["--first 1", "--first 3", "--first 1 --data", "--first 4 --blog"]
+    "options", ["--first 1", "--first 3", "--first 1 --data", "--first 96 --blog"]
 )
 def test_seed_passes(options):
     result = run_seeds("tests.sim.cluster", "--seeds", "1", *options.split())
