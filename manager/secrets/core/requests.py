@@ -31,8 +31,10 @@ def assess_requests(
         problem = find_present_problem(verdicts, service.id, now_ns)
         if problem is not None and problem.started_ns < since_ns - START_TOLERANCE_NS:
             continue
-        errors = problem and RequestErrors(message=problem.message, last_ns=problem.last_ns)
-        evidence = ReleaseEvidence(now_ns=now_ns, errors=errors)
+        evidence = ReleaseEvidence(now_ns=now_ns)
+        if problem is not None:
+            errors = RequestErrors(message=problem.message, last_ns=problem.last_ns)
+            evidence = ReleaseEvidence(now_ns=now_ns, errors=errors)
         evidence = count_requests_after(evidence, end_times_ns[service.id], service.id, verdicts)
         judgment = judge(evidence, RESULT)
         if judgment.ruling is Ruling.FAIL:
