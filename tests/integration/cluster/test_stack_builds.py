@@ -119,6 +119,7 @@ secrets:
     assert manager.run("curl", "-s", "--max-time", "5", "http://127.0.0.1:8090/") == "2"
     assert len(first.splitlines()) <= 12, first
     assert len(later.splitlines()) <= 8, later
+    shell.run(manager, "skep stack rm terse")  # a later test expects no secret
 
 
 def test_secret_reaches_the_step_and_no_disk(swarm, manager):
