@@ -150,7 +150,7 @@ def test_git_context_is_built_again_after_a_commit(swarm, tmp_path):
             assert b"Ready" in server.stderr.readline()
             assert "+ service remote_web" in shell.run(swarm[0], deploy)
             assert "has no changes" in shell.run(swarm[0], deploy)
-            assert "Image: " in shell.run(swarm[0], f"echo 2 > {repository}/f; {commit}; {deploy}")
+            assert "image: " in shell.run(swarm[0], f"echo 2 > {repository}/f; {commit}; {deploy}")
         finally:
             server.kill()
 
