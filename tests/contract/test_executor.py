@@ -33,7 +33,8 @@ class NoDelays(Random):
 @pytest.fixture(params=["real", "simulated"])
 async def executor(request):
     if request.param == "simulated":
-        yield SimulatedEngine(asyncio.get_running_loop(), Disk(NoDelays()), lambda _: None)
+        loop = asyncio.get_running_loop()
+        yield SimulatedEngine(loop, Disk(NoDelays()), lambda _: None, read_files=lambda *_: {})
         return
     daemon = await boot_daemon(Machine())
     yield EngineExecutor(daemon.env, OverlayState())
