@@ -34,7 +34,7 @@ class NoDelays(Random):
 async def executor(request):
     if request.param == "simulated":
         loop = asyncio.get_running_loop()
-        yield SimulatedEngine(loop, Disk(NoDelays()), lambda _: None, read_files=lambda *_: {})
+        yield SimulatedEngine(loop, Disk(NoDelays()), lambda _: None, read_files=lambda _: b"")
         return
     daemon = await boot_daemon(Machine())
     yield EngineExecutor(daemon.env, OverlayState())
