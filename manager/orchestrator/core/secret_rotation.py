@@ -11,6 +11,7 @@ from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
+from manager.orchestrator.core.failures import died_with_node
 from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.update_progress import (
@@ -21,7 +22,6 @@ from manager.orchestrator.core.update_progress import (
 )
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.objects.task import Task
-from skep.api.reasons.tasks import TaskReason
 from skep.api.types.services import FailureAction
 from skep.api.types.tasks import TaskState
 
@@ -87,7 +87,7 @@ def undo_failed_rotation(draft: ServiceDraft) -> bool:
 
 
 def _is_own_failure(task: Task) -> bool:
-    return not task.attempt and TaskReason.NODE_RESTARTED not in task.reasons
+    return not task.attempt and not died_with_node(task)
 
 
 def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:

@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.orchestrator.core.kept_secrets import with_current_secrets
+from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.updater import has_unfinished_update
 from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.hotfix import list_written_services
@@ -64,7 +65,7 @@ def build_target(changeset: Changeset, release: StackRevision, cause: RollbackCa
     names = list_written_services(release)
     written = {name: saved for name, saved in guarded.baseline.services.items() if name in names}
     snapshot = replace(guarded.baseline, services=written)
-    if cause is not RollbackCause.COMMAND:  # whose writes look up the present versions themselves
+    if policy.credentials is not KeptCredentials.UNLESS_FAILED:  # its writes look the versions up
         snapshot = _keep_rotations(tx, release, snapshot)
     return Target(release, snapshot, notes, credential_notes, kept_ids)
 
@@ -98,8 +99,8 @@ def _keep_later_settings(
     tx: Transaction, release: StackRevision, policy: RollbackPolicy
 ) -> StackRevision:
     def merge(old: ServiceSpec, deployed: ServiceSpec | None, service: Service) -> ServiceSpec:
-        if deployed and policy.keeps_counts and service.spec.Mode != deployed.Mode:
-            old = replace(old, Mode=service.spec.Mode)
+        if policy.keeps_counts:
+            old = replace(old, Mode=_choose_count(old, deployed, service.spec).Mode)
         if deployed and policy.keeps_labels:
             old = replace(
                 old, Labels=_merge_labels(old.Labels, deployed.Labels, service.spec.Labels)
@@ -107,6 +108,15 @@ def _keep_later_settings(
         return old
 
     return _change_specs(tx, release, merge)
+
+
+def _choose_count(
+    old: ServiceSpec, deployed: ServiceSpec | None, present: ServiceSpec
+) -> ServiceSpec:
+    """Return the spec whose count applies. If it is unknown who has scaled, the larger one does."""
+    if deployed is None:
+        return max(old, present, key=get_replicas)
+    return old if present.Mode == deployed.Mode else present
 
 
 def _merge_labels(
@@ -175,11 +185,15 @@ def _change_specs(
     release: StackRevision,
     change: Callable[[ServiceSpec, ServiceSpec | None, Service], ServiceSpec],
 ) -> StackRevision:
-    """Change the baseline of each written service, given its old, deployed and present state."""
+    """Change the baseline of each written service, given its old, deployed and present state.
+
+    There is no deployed spec if only a superseded deploy has written the service.
+    """
     services, written = {**release.baseline.services}, list_written_services(release)
+    own_names = written if release.watch else [watched.name for watched in release.watched]
     for name, saved in release.baseline.services.items():
         if name in written and (service := tx.services.find(name=name)):
-            deployed = release.snapshot.services.get(name)
+            deployed = release.snapshot.services.get(name) if name in own_names else None
             spec = change(saved.spec, deployed.spec if deployed else None, service)
             services[name] = replace(saved, spec=spec)
     return replace(release, baseline=replace(release.baseline, services=services))

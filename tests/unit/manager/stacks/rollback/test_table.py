@@ -15,8 +15,8 @@ from skep.api.access.principal import SYSTEM
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.specs import content_values
-from tests.unit.manager.orchestrator.core.world import replicas
-from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
+from tests.unit.manager.orchestrator.core.world import job, replicas
+from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 GUARD = {"skep.http.port": "80", "skep.http.allowed-addresses": "10.0.0.0/8"}
 LABELS_BY_CAUSE = {
@@ -91,6 +91,25 @@ def test_no_automatic_rollback_of_a_new_stack_undoes_scaling(shop):
     causes = {*RollbackCause} - {RollbackCause.COMMAND}
 
     assert all(get_rollback_policy(cause, rules).keeps_counts for cause in causes)
+
+
+@pytest.mark.parametrize(("released", "scaled", "count"), [(1, 0, 3), (5, 0, 3), (1, 4, 4)])
+@pytest.mark.parametrize("is_superseded", [False, True])
+def test_failed_deploy_takes_back_its_own_count(shop, released, scaled, count, is_superseded):
+    shop.deploy(stack(service("web", labels=CANARY), service("api", "v1", replicas(3))))
+    web, api = service("web", "v2", labels=CANARY), service("api", "v2", replicas(released))
+    shop.deploy(stack(web, api))
+    change(shop, "api", scaled)
+
+    if is_superseded:  # by a deploy that fails before it writes the service
+        api = service("api", "v3", replicas(3), labels={"skep.depends_on": "migrate:complete"})
+        state = shop.deploy(stack(web, api, service("migrate", BROKEN, job(1))), Replace=True)
+    else:
+        state = shop.roll_back()
+
+    # The superseded deploy's count is no longer known, and may be an operator's.
+    count = max(count, released) if is_superseded else count
+    assert (state, shop.images["api"]) == (DeployState.ROLLED_BACK, ["v1"] * count)
 
 
 def test_rollback_does_not_wait_for_the_canary_of_a_rotation(shop):
