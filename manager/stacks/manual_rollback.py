@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ from manager.stacks.credentials.unfinished import iter_abort_hazards, record_cho
 from manager.stacks.deploy import start_plan, store_revision
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.machine import fail
+from manager.stacks.plan.plan import Plan
 from manager.stacks.rollback.plan import (
     make_rollback_plan,
     make_rollbacks_immediate,
@@ -45,14 +47,23 @@ from skep.api.types.stacks import (
 )
 
 
+class _DryRun(NamedTuple):
+    """A planned rollback. An abort has only the result for the API."""
+
+    result: StackRollbackPlan
+    target: StackSnapshot = StackSnapshot()
+    plan: Plan | None = None
+
+
 async def plan_rollback(
     env: TrustEnv, stack: str, request: StackRollbackRequest
 ) -> StackRollbackPlan:
     """Return the changes and errors of a rollback. Errors: NotFound, DeployInProgress."""
     check_deadline(request.Deadline)
-    plan, _, images = await _dry_run(env, stack, request)
-    if not plan.IsAborted:
-        _, plan = await env.store.dry_run(lambda tx: _simulate(tx, stack, request, images))
+    dry_run, images = await _dry_run(env, stack, request)
+    if not dry_run.result.IsAborted:
+        dry_run = await env.store.dry_run(lambda tx: _simulate(tx, stack, request, images))
+    plan = dry_run.result
     if env.rights is UNRESTRICTED:
         return plan
     hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
@@ -68,7 +79,7 @@ async def roll_back_stack(
     """
     check_deadline(request.Deadline)
     check_notes(request.Message)
-    dry_run, snapshot, images = await _dry_run(env, stack, request)
+    dry_run, images = await _dry_run(env, stack, request)
 
     def change(tx: Transaction) -> StackDeployResponse:
         _check_latest(tx, stack, request.IfLatest)
@@ -85,13 +96,13 @@ async def roll_back_stack(
                 Revision=number,
                 IsAborted=True,
                 Warnings=warnings,
-                Hazards=dry_run.Hazards if dry_run.IsAborted else [],
-                Defaults=dry_run.Defaults,
+                Hazards=dry_run.result.Hazards if dry_run.result.IsAborted else [],
+                Defaults=dry_run.result.Defaults,
             )
         earlier = _find_earlier_revision(tx, stack, request.Revision)
-        if earlier.snapshot != snapshot:
+        if earlier.snapshot != dry_run.target:
             raise Conflict(f"stack {stack} has changed during the request: try again")
-        plan = make_rollback_plan(tx, earlier, request, images, principal.author)
+        plan = make_rollback_plan(tx, earlier, request, images, principal.author, dry_run.plan)
         response = start_plan(tx, plan, request.Accept)
         return replace(response, Changes=[replace(c, Tasks=None) for c in response.Changes])
 
@@ -100,26 +111,23 @@ async def roll_back_stack(
 
 async def _dry_run(
     env: TrustEnv, stack: str, request: StackRollbackRequest
-) -> tuple[StackRollbackPlan, StackSnapshot, StackImages]:
+) -> tuple[_DryRun, StackImages]:
     """Plan a rollback, which authorizes the user; only then verify its images at the registries."""
-    snapshot, plan = await env.store.dry_run(
-        lambda tx: _simulate(tx, stack, request, StackImages({}))
-    )
-    return plan, snapshot, await check_snapshot_images(env, snapshot)
+    dry_run = await env.store.dry_run(lambda tx: _simulate(tx, stack, request, StackImages({})))
+    return dry_run, await check_snapshot_images(env, dry_run.target)
 
 
 def _simulate(
     tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
-) -> tuple[StackSnapshot, StackRollbackPlan]:
+) -> _DryRun:
     if hurried := _find_hurried_rollback(tx, stack, request):
-        return StackSnapshot(), StackRollbackPlan(
-            Stack=stack, Revision=hurried.restored_number, Defaults=hurried.defaults
-        )
+        number = hurried.restored_number
+        return _DryRun(StackRollbackPlan(Stack=stack, Revision=number, Defaults=hurried.defaults))
     if find_in_progress(tx, stack) is not None and not request.Revision:
-        return StackSnapshot(), simulate_abort(tx, stack, request)
+        return _DryRun(simulate_abort(tx, stack, request))
     earlier = _find_earlier_revision(tx, stack, request.Revision)
     plan = make_rollback_plan(tx, earlier, request, images)
-    return earlier.snapshot, StackRollbackPlan(
+    result = StackRollbackPlan(
         Stack=stack,
         Revision=earlier.number,
         Changes=plan.changes,
@@ -128,6 +136,7 @@ def _simulate(
         Hazards=list_hazards(plan.remarks),
         Defaults=plan.rules.defaults,
     )
+    return _DryRun(result, earlier.snapshot, plan)
 
 
 def _check_latest(tx: Transaction, stack: str, number: int) -> None:

@@ -64,8 +64,12 @@ def make_rollback_plan(
     request: StackRollbackRequest,
     images: StackImages,
     author: str = "",
+    dry_run: Plan | None = None,
 ) -> Plan:
-    """Plan the return to an earlier revision, and leave its writes in the transaction."""
+    """Plan the return to an earlier revision, and leave its writes in the transaction.
+
+    dry_run:  an earlier plan, whose forecast may spare the writer a pass over all tasks.
+    """
     stack, before = earlier.stack, read_before(tx, earlier.stack)
     changeset = Changeset(
         tx, stack, read_rules(tx, stack), author, restores_secrets=request.RestoreSecrets
@@ -85,7 +89,9 @@ def make_rollback_plan(
     make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
 
-    comparison = compare(changeset, before, Operation.ROLLBACK, forecast_changes(changeset))
+    is_same = dry_run is not None and dry_run.baseline == before.snapshot
+    forecast = dry_run.forecast if dry_run and is_same else forecast_changes(changeset)
+    comparison = compare(changeset, before, Operation.ROLLBACK, forecast)
     remarks = [
         *_allow_removals(comparison, changeset.remarks),
         *run_checks(comparison, has_errors=bool(changeset.errors)),
