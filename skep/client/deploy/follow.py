@@ -34,7 +34,7 @@ from skep.client.output.deploy_table import format_deploy_table
 from skep.client.output.hints import format_hints
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_error, print_lines
-from skep.client.waiting import wait
+from skep.client.waiting import RecoveryPeriod, wait
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
@@ -42,7 +42,6 @@ WAIT_HELP = (
     "by a failure or by missing data; 4: timed out, while the deploy continues; 5: no response "
     "from the daemon."
 )
-_RECOVERY_TIMEOUT_S = 30.0
 _SKIPPED_STATES = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
 _IDLE_STATES = (DeployState.PAUSED, DeployState.DEPLOYED, DeployState.ROLLED_BACK)
 _PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
@@ -136,7 +135,7 @@ class _DeployWatch:
         self._tracker = DeployTracker()
         self._started_s = time.monotonic()
         self._hints: Sequence[str] = ()
-        self._recovery_deadline_s: float | None = None
+        self._recovery = RecoveryPeriod()
 
     def poll(self, progress: Progress) -> ExitCode | None:
         try:
@@ -166,7 +165,7 @@ class _DeployWatch:
                 hints = [format_hints(f"`skep stack rollback {self._stack}` undoes this deploy.")]
             self.result = [*summary, *outage.result, *hints]
             hints = [outage.hint]
-            exit_code = None if not outage.result or self._may_recover() else ExitCode.FAILED
+            exit_code = ExitCode.FAILED if outage.result and self._recovery.has_ended() else None
         elif exit_code is not None:
             self.result = [*summary, *hints]
             self._complete_result(status, revision, exit_code)
@@ -226,12 +225,6 @@ class _DeployWatch:
             self.result.append(_UNWATCHED_NOTE)
         if exit_code is ExitCode.OK:
             self.result += format_environment(status)
-
-    def _may_recover(self) -> bool:
-        """Return whether to keep waiting: a client may restart after its database's update."""
-        if self._recovery_deadline_s is None:
-            self._recovery_deadline_s = time.monotonic() + _RECOVERY_TIMEOUT_S
-        return time.monotonic() < self._recovery_deadline_s
 
     def _show(
         self,

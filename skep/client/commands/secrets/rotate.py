@@ -40,7 +40,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_warning, print_warnings
-from skep.client.waiting import add_timeout_flag, wait
+from skep.client.waiting import RecoveryPeriod, add_timeout_flag, wait
 
 _MAX_DATA_BYTES = 1000 * 1024
 _ACTION_DESCRIPTIONS = {
@@ -273,7 +273,8 @@ def watch_rotation(
     if args.detach:
         return ExitCode.OK
     on_timeout = f"the update continues: see `skep {kind} usage {args.name}`"
-    poll = partial(_poll, api, kind, args.name, rotation.ID, set(rotation.Services), set())
+    watched = set(rotation.Services)
+    poll = partial(_poll, api, kind, args.name, rotation.ID, watched, set(), RecoveryPeriod())
     with redirect_stdout(sys.stderr):
         return wait(args, poll, on_timeout=on_timeout)
 
@@ -284,12 +285,13 @@ def _poll(
     name: str,
     version_id: str,
     watched: set[str],
-    gates: set[str],
+    announced: set[str],
+    recovery: RecoveryPeriod,
     progress: Progress,
 ) -> ExitCode | None:
     """Poll the rotation, including services with an update pending from an earlier command.
 
-    gates:  the pauses that have been announced.
+    announced:  the waits that have been printed.
     """
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
@@ -310,22 +312,28 @@ def _poll(
     has_failed = any(service.State in _FAILED_STATES for service in services)
     if paused and not has_failed and not is_change_disabled(api, ROTATION_GATES):
         for service in paused:
-            if (gate := _format_progress(service)) not in gates:
-                gates.add(gate)
+            if (gate := _format_progress(service)) not in announced:
+                announced.add(gate)
                 command = suggest_promotion(api, service.Service)
                 progress.warn(f"old tasks still use the previous version; waiting for `{command}`")
         return None
     exit_code = _report_result(progress, kind, name, services)
     if exit_code is ExitCode.OK and services and not is_change_disabled(api, JUDGED_ROTATIONS):
-        return _check_requests(api, kind, name, version_id, progress)
+        errors = api.get(api_path(f"{kind}s", version_id, "errors"), RotationErrors)
+        names = ", ".join(service.Name for service in errors.Services)
+        if not names or recovery.has_ended():
+            return _check_requests(errors, kind, name, progress)
+        if names not in announced:
+            announced.add(names)
+            progress.log(f"Waiting for requests to {names} to succeed.")
+        return None
     return exit_code
 
 
 def _check_requests(
-    api: ApiClient, kind: str, name: str, version_id: str, progress: Progress
+    errors: RotationErrors, kind: str, name: str, progress: Progress
 ) -> ExitCode | None:
     """Fail if requests have begun to fail with the version; return None until that is known."""
-    errors = api.get(api_path(f"{kind}s", version_id, "errors"), RotationErrors)
     for service in errors.Services:
         progress.warn(f"requests to {service.Name} fail since the rotation: {service.Message}")
     if errors.Services:

@@ -7,7 +7,7 @@ import pytest
 
 from skep.client import waiting
 from skep.process.times import SECOND_NS
-from tests.unit.manager.stacks.harness import CANARY
+from tests.unit.manager.stacks.harness import CANARY, service, stack
 from tests.unit.manager.stacks.releases import report_errors
 
 pytestmark = pytest.mark.slow
@@ -204,3 +204,26 @@ def test_next_deploy_does_not_hide_the_outage(project, shop, monkeypatch):
     monkeypatch.setattr(waiting.time, "sleep", deploy_meanwhile)
 
     assert "No task of shop_worker is healthy" in deploy(project, "v2", exit_code=1)
+
+
+@pytest.mark.parametrize(("failing_s", "exit_code"), [(600, 1), (10, 0)])
+def test_rotation_fails_only_if_requests_keep_failing(
+    project, shop, monkeypatch, failing_s, exit_code
+):
+    """The errors of a password's gap reach the leader only after the last task has started."""
+    shop.deploy(stack(service("web", secrets=("shop_key",)), key=b"1"))
+    Path("new.txt").write_text("2")
+    started_ns = shop.clock.now_ns()
+
+    def fail_requests(_seconds):
+        end_ns = max(task.running_ns for task in shop.view.tasks) + failing_s * SECOND_NS
+        is_failing = shop.clock.now_ns() < end_ns
+        report_errors(shop, 1, started_ns=started_ns) if is_failing else shop.wait(1)
+
+    monkeypatch.setattr(waiting.time, "sleep", fail_requests)
+
+    output = project.skep("secret rotate shop_key new.txt", exit_code)
+
+    assert output.count("Waiting for requests to shop_web to succeed.") == 1
+    assert ("fail since the rotation" in output) == bool(exit_code)
+    assert ("`skep secret rollback shop_key`" in output) == bool(exit_code)
