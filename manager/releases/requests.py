@@ -16,7 +16,7 @@ DETECTION_NS: Final = 20 * SECOND_NS
 """Enough for the leader to notice that all requests fail, at about one request a second."""
 START_TOLERANCE_NS: Final = 5 * SECOND_NS
 """A problem's start is an estimate, which may precede a change whose first task fails at once."""
-_REPORT_DELAY_NS: Final = 7 * SECOND_NS
+REPORT_DELAY_NS: Final = 7 * SECOND_NS
 """Enough for every gateway's next report, with the default heartbeat."""
 
 
@@ -41,5 +41,5 @@ def count_requests_after(
     if verdicts.is_warming_up or verdicts.last_error_ns.get(service_id, 0) > end_ns:
         due_ns = end_ns + DETECTION_NS
     else:
-        due_ns = end_ns + _REPORT_DELAY_NS if end_ns - MINUTE_NS < heard_ns <= end_ns else 0
+        due_ns = end_ns + REPORT_DELAY_NS if end_ns - MINUTE_NS < heard_ns <= end_ns else 0
     return replace(evidence, errors=errors, errors_due_ns=due_ns)

@@ -12,9 +12,11 @@ from functools import partial
 
 import structlog
 
+from manager.releases.requests import REPORT_DELAY_NS
 from manager.rollouts.analysis.core.reports import GatewayReports, NodeCounts
 from manager.rollouts.core.changes import apply_verdict
 from manager.rollouts.core.machine import Verdict, may_fail_on_checks
+from manager.rollouts.core.outages import list_excused_canaries
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock
@@ -52,9 +54,17 @@ class RequestAnalysisLoop:
         analyzer = None if rollout is None else self._reports.ensure_analyzer(view, rollout)
         if rollout is None or analyzer is None:
             return
+        now_ns, service = self._store.now_ns(), view.services.require(service_id)
+        is_excused = any(
+            now_ns < (task.ended_ns or now_ns) + REPORT_DELAY_NS
+            for task in list_excused_canaries(view, service)
+        )
         # `instance` changes when a node's proxy restarts, which resets its cumulative counts.
         for node_id, instance, counts in node_counts:
-            analyzer.add(node_id, instance, counts, int(self._clock.now_s() * 1e9))
+            if is_excused:
+                analyzer.skip(node_id, instance, counts)
+            else:
+                analyzer.add(node_id, instance, counts, int(self._clock.now_s() * 1e9))
         if may_fail_on_checks(rollout) and (failure := analyzer.describe_failure()):
             log.warning("rollout.requests_failed", service_id=service_id, why=failure)
             verdict = Verdict(failure=failure)

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from manager.orchestrator.core.database_passwords import is_locked_out
+from manager.orchestrator.core.database_passwords import is_locked_out, list_databases
 from manager.orchestrator.core.failures import died_with_node
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -60,12 +61,24 @@ def find_disruption_end_ns(
     return max([available_ns, *(node.meta.updated_ns for node in nodes)])
 
 
+def list_excused_canaries(view: View, service: Service) -> list[Task]:
+    """Return the canary tasks that a rotation has locked out, and replaces with working ones."""
+    if not list_databases(view, service) or is_locked_out(view, service.spec.TaskTemplate):
+        return []
+    return split_canary_and_stable(view, service, _list_locked_out_tasks(view, service))[0]
+
+
 def _find_lockout_end_ns(view: View | Transaction, service: Service, now_ns: int) -> int:
-    """Return until when a task has run with a password that its database has replaced."""
+    tasks = _list_locked_out_tasks(view, service)
+    return max((task.ended_ns or now_ns for task in tasks), default=0)
+
+
+def _list_locked_out_tasks(view: View | Transaction, service: Service) -> list[Task]:
+    """Return the tasks that have run with a password that their database has since replaced."""
     tasks = [task for task in view.tasks.by(service=service.id) if task.running_ns]
     specs = {task.spec_version: task.spec for task in tasks}
     versions = {version for version, spec in specs.items() if is_locked_out(view, spec)}
-    return max((t.ended_ns or now_ns for t in tasks if t.spec_version in versions), default=0)
+    return [task for task in tasks if task.spec_version in versions]
 
 
 def _keeps_exiting(tasks: Sequence[Task], start_ns: int) -> bool:

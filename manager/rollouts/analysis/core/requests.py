@@ -80,6 +80,16 @@ class RequestCounter:
         self, node_id: str, instance: str, counts: Iterable[SideRequestCount]
     ) -> dict[str, RolloutRequestCounts]:
         """Record a node's counts; return the increase since its last report, by period."""
+        batches = self.take_increase(node_id, instance, counts)
+        for period, batch in batches.items():
+            self.total.add(batch)
+            self.periods[period].add(batch)
+        return batches
+
+    def take_increase(
+        self, node_id: str, instance: str, counts: Iterable[SideRequestCount]
+    ) -> dict[str, RolloutRequestCounts]:
+        """As `add`, but leave the sums unchanged."""
         instances = self._reported[node_id]
         reported = instances.setdefault(instance, {})
         if len(instances) > _MAX_INSTANCES_PER_NODE:
@@ -96,9 +106,6 @@ class RequestCounter:
             if followers is not None:
                 parts = {name: followers, f"following_{entry.side}": followers}
                 batches[entry.period].add(RolloutRequestCounts(**parts))
-        for period, batch in batches.items():
-            self.total.add(batch)
-            self.periods[period].add(batch)
         return batches
 
 
@@ -170,6 +177,10 @@ class RequestAnalyzer:
         if is_warmed_up:
             self._warm_counts.add(batch)
             self._compare_latency(batch, now_ns)
+
+    def skip(self, node_id: str, instance: str, counts: Iterable[SideRequestCount]) -> None:
+        """As `add`, but leave the new requests out of all checks and sums."""
+        self.counter.take_increase(node_id, instance, counts)
 
     def describe_failure(self) -> str:
         """Return the reason why the canary has failed; "" if it has not."""

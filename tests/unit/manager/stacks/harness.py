@@ -114,10 +114,12 @@ class Shop(Cluster):
             agent.planned_exits[image] = after_s, TaskState.FAILED
             agent.exit_errors[image] = error
 
-    def crash(self, name: str, spec: TaskSpec | None = None) -> None:
-        """Let the first running task of a service fail; with `spec`, the first of that spec."""
+    def crash(self, name: str, spec: TaskSpec | None = None, slot: int = 0) -> None:
+        """Let a service's first running task fail; if given, of a spec, and from a slot on."""
         tasks = [t for t in live_tasks(self.view, self.get(name)) if spec in (None, t.spec)]
-        task = min((t for t in tasks if t.running_ns), key=lambda task: task.slot)
+        task = min(
+            (t for t in tasks if t.running_ns and t.slot >= slot), key=lambda task: task.slot
+        )
 
         async def fail() -> None:
             self.agents[task.node_id].fail(task.id)

@@ -1,6 +1,7 @@
 """A declared database gets backups, one writer, and a new password before its clients do."""
 
 import shlex
+from collections import Counter
 
 import pytest
 from msgspec.structs import replace
@@ -19,9 +20,11 @@ from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState as S
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
 from skep.process.times import MINUTE_NS
+from tests.stateful.gateway import send_requests
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.databases import (
     FOLDER,
     ROWS,
@@ -71,6 +74,33 @@ def test_clients_wait_for_the_server_in_a_rollout_and_in_a_reload(shop, mode, st
     assert list_keys(shop, "web") == [b"old"] * count
     shop.wait(40)
     assert list_keys(shop, "web") == [b"new"] * count
+
+
+@pytest.mark.parametrize(
+    ("symptom", "state"),
+    [("errors", S.PAUSED), ("crash", S.PAUSED), ("lasting errors", S.ROLLED_BACK)],
+)
+def test_canary_is_not_blamed_while_it_waits_for_a_new_password(shop, symptom, state):
+    labels, sent = CANARY | {"skep.http.port": "80", "skep.http.host": "shop.test"}, Counter()
+    for image in ("v1", "v2"):
+        db, web = (spec := release(b"old", client_labels=labels, Image=image)).Services
+        shop.deploy(replace(spec, Services=[db, replace(web, Mode=replicas(6))]))
+    canary = shop.get("web").spec.TaskTemplate
+    for agent in shop.agents.values():
+        agent.start_times_s["v2"] = 40
+
+    rotate(shop, b"new")
+    shop.wait(15)
+    assert (list_keys(shop, "db"), b"old" in list_keys(shop, "web")) == ([b"new"], True)
+    if symptom == "crash":
+        shop.crash("web", canary, slot=2)  # which has no replacement yet
+    for _ in range(150):
+        is_waiting = any(task.spec == canary for task in live_tasks(shop.view, shop.get("web")))
+        is_failing = symptom == "lasting errors" or (symptom == "errors" and is_waiting)
+        send_requests(shop, {"v2"} if is_failing else set(), sent)
+        shop.wait(1)
+
+    assert shop.settle() is state
 
 
 def test_refused_rotation_halts_and_clients_keep_the_valid_password(shop):
