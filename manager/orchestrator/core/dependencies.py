@@ -178,7 +178,8 @@ def _find_awaited_update(view: View | Transaction, client: Service) -> Dependenc
     if not has_dependencies or client.is_removed or not _is_update_pending(view, client):
         return None
     for dependency, service in list_predecessors(view, client):
-        if is_changing(view, client) and has_undone(view, service, get_change_ns(view, client)):
+        is_forward = is_changing(view, client) and not is_rolling_back(client)
+        if is_forward and has_undone(view, service, get_change_ns(view, client)):
             reason = f"{dependency.name}, which has rolled back its part of this change"
             return DependencyWait(reason, awaited_id=service.id)
         # An undo must be quick, and so needs only one task that it can talk to.

@@ -349,18 +349,20 @@ class ServiceDraft:
         def is_replaced(task: Task) -> bool:
             return needs_update(version, task, self.nodes.get(task.node_id))
 
+        if version is self.view.stable:  # it never replaces a canary task
+            tasks = [task for task in tasks if self.service_for(task) is version]
         serving = [*filter(is_target, tasks)]
         own_side = [task for task in serving if self.service_for(task) is version]
         if any(map(is_replaced, own_side)):
             return build_baseline(version.spec, own_side)
-        if version is self.view.stable:
-            return None
         if any(map(is_replaced, serving)):
             return build_baseline(version.spec, serving)
-        if serving or not self.view.guards_stop_first:
+        if not self.view.guards_stop_first:
             return None
-        # The last task that served has stopped for a replacement that is now replaced too.
-        for task in sorted(tasks, key=task_order, reverse=True):
+        # A slot's task has stopped for a replacement that is now replaced too.
+        served_slots = {get_slot_key(task) for task in serving}
+        unserved = (task for task in tasks if get_slot_key(task) not in served_slots)
+        for task in sorted(unserved, key=task_order, reverse=True):
             if task.running_ns or not (is_replaced(task) or self.is_runnable(task)):
                 break
             if baseline := inherit_baseline(version.spec, task):

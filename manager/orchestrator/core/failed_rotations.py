@@ -61,7 +61,7 @@ def find_working_versions(
     ids = list_secret_and_config_ids(template)
     if not ids or service.job is not None or (stable is None and is_update_paused(service)):
         return {}
-    failed = [t for t in tasks if t.spec_version == version.spec_version and has_failed(t)]
+    failed = [task for task in tasks if has_failed(task) and is_try_of(version, task)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
         return {}
     must_have_run = stable is not None or has_unfinished_update(service)
@@ -77,6 +77,12 @@ def find_working_versions(
         view, replace_version_ids(template, working_versions), template
     )
     return {} if is_password else working_versions
+
+
+def is_try_of(version: Service, task: Task) -> bool:
+    """Return whether a task tries a spec, which a rollback may have given a new version number."""
+    is_kept = task.desired_state <= TaskState.RUNNING and task.spec == version.spec.TaskTemplate
+    return task.spec_version == version.spec_version or (is_kept and not task.running_ns)
 
 
 def has_failed(task: Task) -> bool:

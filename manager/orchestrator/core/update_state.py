@@ -26,6 +26,7 @@ from manager.state.queries.replication import (
 )
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, awaits_capacity, is_halted
+from manager.state.queries.secret_versions import find_newest_versions, get_current_since_ns
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import count_matching, group_tasks
 from manager.state.queries.task_state import is_refused_by_scheduler
@@ -75,7 +76,10 @@ def is_unsettled(view: View | Transaction, service: Service) -> bool:
 def has_undone(view: View | Transaction, service: Service, change_ns: int) -> bool:
     """Return whether a service has rolled back the change that it got at this time."""
     undone = revisions_of(view, service.id)[-2:-1] if has_rollback_status(service) else []
-    return any(revision.meta.created_ns == change_ns for revision in undone)
+    # During a rollout, a rotation and its undo change the revisions in place.
+    rejected = find_newest_versions(view, service.spec.TaskTemplate).values()
+    times_ns = [*(r.meta.created_ns for r in undone), *map(get_current_since_ns, rejected)]
+    return change_ns in times_ns
 
 
 def is_stalled(view: View | Transaction, service: Service) -> bool:

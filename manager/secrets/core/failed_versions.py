@@ -17,7 +17,8 @@ def find_service_that_failed(tx: Transaction, version_id: str) -> Service | None
     """Return a service whose last try of a version has failed, while nothing else had changed."""
     service_ids = {task.service_id for task in tx.tasks.by(content=version_id)}
     service_ids |= {revision.service_id for revision in tx.revisions.by(content=version_id)}
-    services = filter(None, map(tx.services.get, sorted(service_ids)))
+    # A rotation runs no job, and a job's end is no failure.
+    services = (s for s in map(tx.services.get, sorted(service_ids)) if s and s.job is None)
     return next(
         (s for s in services if _was_undone(tx, s, version_id) or _never_worked(tx, s, version_id)),
         None,

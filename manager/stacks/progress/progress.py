@@ -24,6 +24,7 @@ from manager.stacks.progress.restores import AwaitedDump, find_awaited_dump, lis
 from manager.stacks.progress.task_progress import assess_tasks, has_stopping_tasks, judge_probation
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.query import View
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
@@ -205,8 +206,11 @@ def _assess_later_change(
     target = baseline if is_rolling_back else revision.snapshot
     is_target = is_same_release(spec, target.services[spec.Name].spec)
     status = service.update_status
-    # A service that undoes a failed rotation still follows the stack's rollback.
-    if status is not None and has_rollback_status(service) and not (is_rolling_back and is_target):
+    target_ids = list_secret_and_config_ids(target.services[spec.Name].spec.TaskTemplate)
+    # A service that has only undone a failed rotation still follows the deploy, or its rollback.
+    has_target_ids = list_secret_and_config_ids(spec.TaskTemplate) == target_ids
+    follows = is_target and (is_rolling_back or has_target_ids)
+    if status is not None and has_rollback_status(service) and not follows:
         return ServiceState.FAILED, status.Message
     if is_target:
         return None

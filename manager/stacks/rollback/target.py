@@ -30,6 +30,9 @@ from manager.state.core.secret_references import list_secret_and_config_ids, rep
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.secret_versions import find_newest_versions
+from manager.state.queries.stacks import list_services
+from manager.state.queries.targets import is_target
 from skep.api.labels.guards import copy_guard, describe_kept_guards, keep_guards
 from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import HTTP_TARGET_PORT
@@ -168,16 +171,34 @@ def _keep_guards(
 def _keep_rotations(
     tx: Transaction, release: StackRevision, snapshot: StackSnapshot
 ) -> StackSnapshot:
-    """Keep the rotations since the deploy began, unless they have failed in a serving release."""
+    """Keep the rotations since the deploy began.
+
+    If a service has gone back from a version, the rollback brings it to no service.
+    """
     rotated, services = find_rotations(tx, snapshot, release.meta.created_ns), {}
+    templates = (service.spec.TaskTemplate for service in list_services(tx, release.stack))
+    undone_ids = {new.id for spec in templates for new in find_newest_versions(tx, spec).values()}
     for name, saved in snapshot.services.items():
         present, new_ids = tx.services.find(name=name), rotated
-        if present is not None and release.watch is not None:
-            used_ids = list_secret_and_config_ids(present.spec.TaskTemplate)
-            new_ids = {old: new for old, new in rotated.items() if old not in used_ids}
+        if present is not None and undone_ids:
+            served = _map_served_versions(tx, present)
+            new_ids = {
+                old: served.get(new, old) if new in undone_ids else new
+                for old, new in rotated.items()
+            }
         template = replace_version_ids(saved.spec.TaskTemplate, new_ids)
         services[name] = replace(saved, spec=replace(saved.spec, TaskTemplate=template))
     return replace(snapshot, services=services)
+
+
+def _map_served_versions(tx: Transaction, service: Service) -> dict[str, str]:
+    """Map the newest versions of secrets and configs to those of the oldest serving task."""
+    serving = filter(is_target, tx.tasks.by(service=service.id))
+    oldest = min(serving, key=lambda task: task.running_ns, default=None)
+    template = service.spec.TaskTemplate if oldest is None else oldest.spec
+    newest = find_newest_versions(tx, template)
+    ids = list_secret_and_config_ids(template)
+    return {newest[id_].id if id_ in newest else id_: id_ for id_ in ids}
 
 
 def _change_specs(

@@ -7,7 +7,7 @@ import pytest
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.scenarios import set_level
-from tests.sim.cluster.services import deploy, is_served, without_outage
+from tests.sim.cluster.services import build_service, deploy, is_served, without_outage
 
 GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "100"}
@@ -261,3 +261,38 @@ async def test_rollback_that_fails_keeps_a_rotation_that_has_succeeded(cluster):
     await asyncio.sleep(60)
 
     assert b"first" not in list_values(cluster)
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("labels", [{}, {"skep.depends_on": "web"}])
+@pytest.mark.parametrize("end", ["stacks/site/rollback", "secrets/key/rollback"])
+@simulated(managers=1)
+async def test_wrong_secret_spares_the_other_services_of_a_paused_deploy(cluster, labels, end):
+    def build_admin(version):
+        options = {"container": web["container"], "NEEDS_SECRET": 1, "VERSION": version}
+        spec = build_service("admin", labels=labels, order="start-first", **options)
+        return spec | {"EndpointSpec": {"Ports": [{"TargetPort": 8000, "PublishedPort": 9000}]}}
+
+    def list_releases():
+        running = cluster.list_running()
+        return {(c.variables.get("VERSION", "1"), m.engine.read_secret(c)) for m, c in running}
+
+    web = await install(cluster, labels=GATE)
+    assert await deploy(cluster, build_admin(1), defaults="0.6.0", **web) == ""
+    deploying = asyncio.create_task(
+        deploy(cluster, build_admin(2), defaults="0.6.0", **web, VERSION=2)
+    )
+    await asyncio.sleep(70)
+
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"wrong"})
+    await asyncio.sleep(150)
+
+    assert list_releases() == {("1", b"first"), ("2", b"first")}
+    assert (await cluster.request("GET", "/stacks/site"))["Revision"]["State"] == "paused"
+    await cluster.request("POST", f"/{end}", {})
+    for _ in range(20):
+        await asyncio.sleep(1)
+        assert {value for _, value in list_releases()} == {b"first"}
+    if end.startswith("stacks"):
+        assert (deploying.done(), list_releases()) == (True, {("1", b"first")})
+    deploying.cancel()

@@ -18,7 +18,13 @@ def run_seeds(*arguments):
 # An even seed runs the schedule and then the episode of `--data`, which is too long for one test.
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
-    "options", ["--first 1", "--first 3", "--first 1 --data", "--first 96 --blog"]
+    "options",
+    [
+        "--first 1",
+        "--first 3",
+        "--first 1 --data",
+        *(f"--first {n} --blog" for n in (96, 755, 928)),
+    ],
 )
 def test_seed_passes(options):
     result = run_seeds("tests.sim.cluster", "--seeds", "1", *options.split())

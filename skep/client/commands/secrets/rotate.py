@@ -10,6 +10,7 @@ import re
 import sys
 from collections.abc import Sequence
 from contextlib import redirect_stdout
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -266,6 +267,21 @@ def add_wait_flags(parser: argparse.ArgumentParser) -> None:
     add_timeout_flag(parser)
 
 
+@dataclass
+class _WaitState:
+    """What a wait remembers between its polls.
+
+    watched:    the services whose results count, including those of an earlier command.
+    listed:     the watched services that a poll has listed. No poll lists a job.
+    announced:  the waits that have been printed.
+    """
+
+    watched: set[str]
+    listed: set[str] = field(default_factory=set)
+    announced: set[str] = field(default_factory=set)
+    recovery: RecoveryPeriod = field(default_factory=RecoveryPeriod)
+
+
 def watch_rotation(
     api: ApiClient, args: argparse.Namespace, kind: str, rotation: RotateResponse
 ) -> ExitCode:
@@ -273,26 +289,14 @@ def watch_rotation(
     if args.detach:
         return ExitCode.OK
     on_timeout = f"the update continues: see `skep {kind} usage {args.name}`"
-    watched = set(rotation.Services)
-    poll = partial(_poll, api, kind, args.name, rotation.ID, watched, set(), RecoveryPeriod())
+    poll = partial(_poll, api, kind, args.name, rotation.ID, _WaitState({*rotation.Services}))
     with redirect_stdout(sys.stderr):
         return wait(args, poll, on_timeout=on_timeout)
 
 
 def _poll(
-    api: ApiClient,
-    kind: str,
-    name: str,
-    version_id: str,
-    watched: set[str],
-    announced: set[str],
-    recovery: RecoveryPeriod,
-    progress: Progress,
+    api: ApiClient, kind: str, name: str, version_id: str, state: _WaitState, progress: Progress
 ) -> ExitCode | None:
-    """Poll the rotation, including services with an update pending from an earlier command.
-
-    announced:  the waits that have been printed.
-    """
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
     except ErrorResponse as error:
@@ -303,8 +307,7 @@ def _poll(
     if not status.IsCurrent:
         progress.warn(f"another version has replaced this one: see `skep {kind} history {name}`")
         return ExitCode.FAILED
-    watched.update(service.Service for service in status.Services if service.IsPending)
-    services = [service for service in status.Services if service.Service in watched]
+    services = _select_services(api, kind, status, state)
     progress.update(*map(_format_progress, services))
     if any(service.State in _UNFINISHED_STATES for service in services):
         return None
@@ -312,28 +315,45 @@ def _poll(
     has_failed = any(service.State in _FAILED_STATES for service in services)
     if paused and not has_failed and not is_change_disabled(api, ROTATION_GATES):
         for service in paused:
-            if (gate := _format_progress(service)) not in announced:
-                announced.add(gate)
+            if (gate := _format_progress(service)) not in state.announced:
+                state.announced.add(gate)
                 command = suggest_promotion(api, service.Service)
                 progress.warn(f"old tasks still use the previous version; waiting for `{command}`")
         return None
     exit_code = _report_result(progress, kind, name, services)
     if exit_code is ExitCode.OK and services and not is_change_disabled(api, JUDGED_ROTATIONS):
         errors = api.get(api_path(f"{kind}s", version_id, "errors"), RotationErrors)
-        names = ", ".join(service.Name for service in errors.Services)
-        if not names or recovery.has_ended():
-            return _check_requests(errors, kind, name, progress)
-        if names not in announced:
-            announced.add(names)
-            progress.log(f"Waiting for requests to {names} to succeed.")
-        return None
+        return _check_requests(errors, kind, name, state, progress)
     return exit_code
 
 
+def _select_services(
+    api: ApiClient, kind: str, status: RotationStatus, state: _WaitState
+) -> list[ServiceRotation]:
+    """Return the progress of the watched services."""
+    state.watched.update(service.Service for service in status.Services if service.IsPending)
+    services = [service for service in status.Services if service.Service in state.watched]
+    state.listed.update(service.Service for service in services)
+    gone = state.listed.difference(service.Service for service in services)
+    if gone and not is_change_disabled(api, JUDGED_ROTATIONS):
+        message = f"it no longer uses the {kind}: it was rolled back, changed or removed"
+        services += [
+            ServiceRotation(Service=service, State=RotationState.ROLLED_BACK, Message=message)
+            for service in sorted(gone)
+        ]
+    return services
+
+
 def _check_requests(
-    errors: RotationErrors, kind: str, name: str, progress: Progress
+    errors: RotationErrors, kind: str, name: str, state: _WaitState, progress: Progress
 ) -> ExitCode | None:
     """Fail if requests have begun to fail with the version; return None until that is known."""
+    names = ", ".join(service.Name for service in errors.Services)
+    if names and not state.recovery.has_ended():
+        if names not in state.announced:
+            state.announced.add(names)
+            progress.log(f"Waiting for requests to {names} to succeed.")
+        return None
     for service in errors.Services:
         progress.warn(f"requests to {service.Name} fail since the rotation: {service.Message}")
     if errors.Services:

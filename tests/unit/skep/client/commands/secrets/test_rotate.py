@@ -104,6 +104,13 @@ def test_wait_ends_with_the_verdict_on_the_next_requests(capsys):
     assert "requests" not in capsys.readouterr().err
 
 
+def test_rotation_fails_if_a_rollback_takes_the_secret_from_its_service(capsys):
+    responses = [ROTATED, status("updating"), *[(200, {"IsCurrent": True, "Services": []})] * 2]
+
+    assert run_scripted(responses, "secret", "rotate", "key", __file__, level="0.6.0") == 1
+    assert "web has not completed the rotation: it no longer uses" in capsys.readouterr().err
+
+
 def test_dry_run_prints_the_effects(capsys: pytest.CaptureFixture[str]) -> None:
     web = {"Service": "web", "Action": "restart", "Tasks": 3, "Strategy": "canary"}
     plan = {"Version": 2, "Unchanged": False, "Updates": [web], "Warnings": []}
