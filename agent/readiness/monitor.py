@@ -103,7 +103,11 @@ class ReadinessMonitor:
             return ""
         trial = ReadinessMonitor(self._probes, self._clock, self._task, None)
         trial._check = ReadinessCheck(
-            baseline=self.report, timeout_s=int(GRACE_S), sends_requests=True, needs_all_ports=True
+            baseline=self.report,
+            timeout_s=int(GRACE_S),
+            sends_requests=True,
+            needs_all_ports=True,
+            needs_whole_body=self._check.needs_whole_body,
         )
         trial._begin(container_id)
         return await trial._poll_until_ready(container_id, lambda _notice: None)
@@ -269,8 +273,12 @@ class ReadinessMonitor:
         return self._clock.now_s() >= self._request_due_s.get(last.Port, 0)
 
     async def _send(self, container_id: str, port: int) -> bytes | None:
-        response = self._probes.send(container_id, port, build_request(self._task))
-        return await wait_first(response, self._clock.sleep(_REQUEST_TIMEOUT_S))
+        """Return the start of the response; b"" if it has failed, and None after a time-out."""
+        sending = self._probes.send(container_id, port, build_request(self._task))
+        response = await wait_first(sending, self._clock.sleep(_REQUEST_TIMEOUT_S))
+        if response is None:
+            return None
+        return b"" if response.is_truncated and self._check.needs_whole_body else response.data
 
 
 def _parse_check(task: AssignedTask) -> ReadinessCheck:

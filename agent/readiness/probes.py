@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import http.client
+import io
+import socket
 from contextlib import suppress
-from typing import Final, Protocol
+from types import SimpleNamespace
+from typing import Final, Protocol, cast
 
 from msgspec import Struct
 
@@ -33,6 +37,13 @@ class ProbedContainer(Struct, frozen=True, kw_only=True):
     initialization_wait_s: float = 0
 
 
+class ProbeResponse(Struct, frozen=True):
+    """The start of a response; empty if the connection has failed."""
+
+    data: bytes = b""
+    is_truncated: bool = False
+
+
 class PortProbes(Protocol):
     """Examines containers' ports. Any method may raise a SkepError, such as NoSuchContainer."""
 
@@ -42,8 +53,8 @@ class PortProbes(Protocol):
     async def list_listeners(self, container_id: str) -> list[TcpListener] | None:
         """Return the container's listening sockets; None if it has exited."""
 
-    async def send(self, container_id: str, port: int, request: bytes) -> bytes:
-        """Send a request, and return the start of the response; b"" if the connection fails."""
+    async def send(self, container_id: str, port: int, request: bytes) -> ProbeResponse:
+        """Send a request, and return the response as far as it arrives at once."""
 
 
 class EngineProbes:
@@ -76,24 +87,43 @@ class EngineProbes:
         except OSError as error:
             raise Internal(f"cannot list the ports of {record.name}: {error}") from error
 
-    async def send(self, container_id: str, port: int, request: bytes) -> bytes:
-        """Send a request, and return the start of the response; b"" if the connection fails."""
+    async def send(self, container_id: str, port: int, request: bytes) -> ProbeResponse:
+        """Send a request, and return the response as far as it arrives at once."""
         namespace_path = self._env.store.resolve(container_id).sandbox_key
         if not namespace_path:  # the request would go to a program of the host
-            return b""
-        loop, response = asyncio.get_running_loop(), b""
+            return ProbeResponse()
+        loop, response, has_ended = asyncio.get_running_loop(), b"", False
         with (
             suppress(OSError),
             await self._env.networks.links.connect_loopback(namespace_path, port) as connection,
         ):
             await loop.sock_sendall(connection, request)
-            while len(response) < _STATUS_LINE_BYTES and (
-                data := await loop.sock_recv(connection, _READ_BYTES)
-            ):
+            while len(response) < _STATUS_LINE_BYTES and (data := await _receive(connection)):
                 response += data
             # Closing with unread data resets the connection, which many servers log as an error.
             async with asyncio.timeout(_BODY_TIMEOUT_S):
                 for _ in range(_MAX_BODY_READS):
-                    if not await loop.sock_recv(connection, _READ_BYTES):
+                    data = await _receive(connection)
+                    response, has_ended = response + data, not data
+                    if has_ended:
                         break
-        return response
+        return ProbeResponse(response, is_truncated=has_ended and _is_truncated(response))
+
+
+async def _receive(connection: socket.socket) -> bytes:
+    """Return the next data, or b"" once the server has closed or reset the connection."""
+    with suppress(ConnectionResetError):
+        return await asyncio.get_running_loop().sock_recv(connection, _READ_BYTES)
+    return b""
+
+
+def _is_truncated(response: bytes) -> bool:
+    """Return whether all that a server has sent is less than its headers announce."""
+    connection = SimpleNamespace(makefile=lambda _mode: io.BytesIO(response))
+    parser = http.client.HTTPResponse(cast("socket.socket", connection))
+    try:
+        parser.begin()
+        parser.read(len(response))  # without a limit, it would allocate the announced length
+    except http.client.HTTPException as error:
+        return isinstance(error, http.client.IncompleteRead)
+    return bool(parser.length)

@@ -64,7 +64,7 @@ def describe_fault(report: ReadinessReport, number: int) -> str:
         case PortState.SILENT:
             return f"accepts connections on {name}, but does not answer GET /"
         case PortState.NOT_HTTP:
-            return f"accepts connections on {name}, but gives no HTTP response to GET /"
+            return f"accepts connections on {name}, but gives no complete HTTP response to GET /"
         case PortState.SERVER_ERROR:
             return f"answers GET / on {name} with the status {port.Status}"
         case PortState.CLOSED if number == ANY_PORT:

@@ -23,6 +23,7 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import find_latest, keeps_old_behavior
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.behavior_changes.v0_5 import READINESS_REQUESTS, UNREACHABLE_TASKS
+from skep.api.behavior_changes.v0_6 import TRUNCATED_ANSWERS
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import list_client_ports, list_routed_ports, map_targets
@@ -62,6 +63,7 @@ def choose_check(view: View, service: Service, *, has_rollout: bool) -> Readines
         sends_requests=is_strict and mode is not ReadinessMode.LISTEN,
         # An earlier release need not open a port that only its successor uses.
         needs_all_ports=is_strict and not has_rollback_status(service),
+        needs_whole_body=bool(revision and revision.defaults.includes(TRUNCATED_ANSWERS)),
         closed_wait_s=None if is_strict else _choose_closed_wait_s(view, service, revision),
     )
 

@@ -172,6 +172,11 @@ NOTIFIED_WAITS: Final = _gated(
     "sends one when the wait begins",
     affects=services(predicates.has_rollouts),
 )
+TRUNCATED_ANSWERS: Final = _stack_default(
+    "a new task that breaks off its response to `GET /`, unlike the old tasks",
+    "is ready, and replaces them",
+    "fails after 30 seconds, unless `skep.readiness` is `listen` or `off`",
+)
 COMPARED_RELOADS: Final = _gated(
     "a reload after which a task's ports answer worse than before, for 30 seconds",
     "succeeds",

@@ -87,6 +87,7 @@ class ReadinessCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
                      A task that falls short of it fails. Without a baseline, no task fails.
     timeout_s:       how long a task may take while it shows no sign of a mistake.
     needs_all_ports: if false, one of the baseline's open ports suffices.
+    needs_whole_body: if false, a response that breaks off counts as an answer.
     closed_wait_s:   the age at which a closed port passes, unless the task has opened another
                      port instead; None if it never passes.
     """
@@ -95,6 +96,7 @@ class ReadinessCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
     timeout_s: int = 0
     sends_requests: bool = False
     needs_all_ports: bool = False
+    needs_whole_body: bool = False
     closed_wait_s: int | None = None
 
 

@@ -13,6 +13,10 @@ from tests.support.waiting import wait_until
 PORT = 8093
 SERVER = "echo up >/index.html; httpd -f -h / -p"
 FAILING_SERVER = "nc -ll -p 8000 -e sh -c 'read line; echo HTTP/1.0 500 Broken'"
+TRUNCATING_SERVER = (
+    "printf 'HTTP/1.0 200 OK\\r\\nContent-Length: 9\\r\\n\\r\\nup' >/page; "
+    "nc -ll -p 8000 -e sh -c 'read line; cat /page'"
+)
 
 
 @pytest.mark.slow
@@ -42,6 +46,7 @@ def test_bad_releases_get_no_request_and_a_moved_port_loses_none(swarm, tmp_path
                 (f"{SERVER} 127.0.0.1:8000", 8000, "site_web listens on 127.0.0.1:8000 only"),
                 (f"{SERVER} 8000", 80, "listens on port 8000, but not on port 80"),
                 (FAILING_SERVER, 8000, "answers GET / on port 8000 with the status 500"),
+                (TRUNCATING_SERVER, 8000, "gives no complete HTTP response"),
             ):
                 deploy(command, target, "--detach", "--replace")
                 wait_until(lambda fault=fault: fault in read_status(), fault, 60)

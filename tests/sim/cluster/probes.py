@@ -7,11 +7,12 @@ OPENS_AFTER:   the seconds until it listens.
 LOADS_AFTER:   the seconds until it answers requests.
 RESETS_FOR:    the seconds for which it resets connections.
 STATUS:        the status of its responses.
+TRUNCATES:     if set, its responses break off.
 """
 
 import asyncio
 
-from agent.readiness.probes import ProbedContainer
+from agent.readiness.probes import ProbedContainer, ProbeResponse
 from skep.api.errors import NoSuchContainer
 from skep.api.first_starts import compute_database_wait_s
 from skep.api.types.readiness import TcpListener
@@ -54,14 +55,15 @@ class SimulatedProbes:
         container = self._get(container_id)
         return list_listeners(container) if container.is_running else None
 
-    async def send(self, container_id: str, _port: int, _request: bytes) -> bytes:
+    async def send(self, container_id: str, _port: int, _request: bytes) -> ProbeResponse:
         container = self._get(container_id)
         container.requests += 1
         if get_wait_s(container, "RESETS_FOR"):
-            return b""
+            return ProbeResponse()
         await asyncio.sleep(get_wait_s(container, "LOADS_AFTER"))
         status = self._engine.get_status(container)
-        return f"HTTP/1.1 {status}".encode() if container.is_running else b""
+        data = f"HTTP/1.1 {status}".encode() if container.is_running else b""
+        return ProbeResponse(data, is_truncated="TRUNCATES" in container.variables)
 
     def _get(self, container_id: str) -> Container:
         if container_id not in self._engine.containers:

@@ -430,3 +430,15 @@ async def test_standby_replica_holds_a_deploy_only_for_a_while(cluster):
 
     assert not deploying.done()
     assert await deploying == ""
+
+
+@pytest.mark.parametrize(("defaults", "fails"), [("0.5.0", False), ("0.6.0", True)])
+@simulated(managers=1)
+async def test_release_that_breaks_its_page_off_keeps_the_old_tasks(cluster, defaults, fails):
+    assert await deploy(cluster, defaults=defaults) == ""
+    await asyncio.sleep(10)
+    tasks = cluster.list_running()
+
+    reason = await deploy(cluster, defaults=defaults, TRUNCATES=1)
+
+    assert ("no complete HTTP response" in reason, cluster.list_running() == tasks) == (fails,) * 2
