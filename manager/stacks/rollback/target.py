@@ -173,7 +173,7 @@ def _keep_rotations(
 ) -> StackSnapshot:
     """Keep the rotations since the deploy began.
 
-    If a service has gone back from a version, the rollback brings it to no service.
+    If a service has gone back from a version, only services whose tasks serve with it keep it.
     """
     rotated, services = find_rotations(tx, snapshot, release.meta.created_ns), {}
     templates = (service.spec.TaskTemplate for service in list_services(tx, release.stack))
@@ -192,12 +192,15 @@ def _keep_rotations(
 
 
 def _map_served_versions(tx: Transaction, service: Service) -> dict[str, str]:
-    """Map the newest versions of secrets and configs to those of the oldest serving task."""
+    """Map the newest versions of secrets and configs to those of the oldest serving task.
+
+    Without such a task, only the older versions of the spec count, since it may have a failed one.
+    """
     serving = filter(is_target, tx.tasks.by(service=service.id))
     oldest = min(serving, key=lambda task: task.running_ns, default=None)
     template = service.spec.TaskTemplate if oldest is None else oldest.spec
     newest = find_newest_versions(tx, template)
-    ids = list_secret_and_config_ids(template)
+    ids = [*newest] if oldest is None else list_secret_and_config_ids(template)
     return {newest[id_].id if id_ in newest else id_: id_ for id_ in ids}
 
 

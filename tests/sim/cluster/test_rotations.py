@@ -296,3 +296,28 @@ async def test_wrong_secret_spares_the_other_services_of_a_paused_deploy(cluster
     if end.startswith("stacks"):
         assert (deploying.done(), list_releases()) == (True, {("1", b"first")})
     deploying.cancel()
+
+
+@simulated(managers=1)
+async def test_rollback_gives_no_rejected_secret_to_a_service_without_tasks(cluster):
+    def build_admin(version):
+        return build_service("admin", (), replicas=0, container=web["container"], VERSION=version)
+
+    async def read_secrets(name):
+        service = await cluster.request("GET", f"/services/site_{name}")
+        return [s["SecretID"] for s in service["Spec"]["TaskTemplate"]["ContainerSpec"]["Secrets"]]
+
+    web = await install(cluster, labels=GATE)
+    assert await deploy(cluster, build_admin(1), defaults="0.6.0", **web) == ""
+    working = await read_secrets("web")
+    deploying = asyncio.create_task(
+        deploy(cluster, build_admin(2), defaults="0.6.0", **web, VERSION=2)
+    )
+    await asyncio.sleep(70)
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"wrong"})
+    await asyncio.sleep(150)
+
+    await cluster.request("POST", "/stacks/site/rollback", {})
+    await deploying
+
+    assert await read_secrets("admin") == await read_secrets("web") == working
