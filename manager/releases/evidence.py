@@ -26,6 +26,7 @@ class Excuse(Enum):
     KNOWN = "a crash loop from before the deploy"
     OLD_TASK = "a task from before the deploy"
     OUTAGE = "an outage of another service of the stack"
+    LOCKOUT = "a database's new password, which the task's replacement has"
     AGE = "more than an hour ago"
     AFTER_MONITOR = "after the monitor period"
 

@@ -63,7 +63,7 @@ UPDATE: Final = PhasePolicy(
 CANARY: Final = PhasePolicy(
     phase="a canary",
     counts=frozenset({FailureKind.CRASH, FailureKind.REJECTION}),
-    excuses=frozenset({Excuse.NODE}),
+    excuses=frozenset({Excuse.NODE, Excuse.LOCKOUT}),
     fails_on=frozenset({Symptom.FAILURE}),
 )
 START: Final = PhasePolicy(

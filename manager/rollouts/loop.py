@@ -25,7 +25,7 @@ from manager.rollouts.analysis.core.outcomes import combine_verdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.machine import TaskCounts, advance, has_step_elapsed
-from manager.rollouts.core.outages import list_excused_canaries
+from manager.rollouts.core.outages import list_locked_out_canaries
 from manager.rollouts.core.release import find_blocker
 from manager.rollouts.routing_waits import OverlayConfirmations, RoutingWaits
 from manager.scheduler.core.scopes import restrict_nodes
@@ -193,15 +193,17 @@ def count_tasks(view: View, rollout: Rollout, now_ns: int) -> TaskCounts:
 def _find_failure(
     view: View, service: Service, rollout: Rollout, replicas: int, now_ns: int
 ) -> str:
-    context = ReleaseContext(since_ns=rollout.attempt_started_ns)
-    failing = select_slots(view, service.id, _has_failed_since, context.since_ns)
+    failing = select_slots(view, service.id, _has_failed_since, rollout.attempt_started_ns)
     canaries, _ = split_canary_and_stable(view, service, failing)
-    excused_ids = {task.id for task in list_excused_canaries(view, service)} if canaries else ()
+    locked_out = list_locked_out_canaries(view, service) if canaries else []
+    context = ReleaseContext(
+        since_ns=rollout.attempt_started_ns, locked_out_ids={task.id for task in locked_out}
+    )
     evidence = ReleaseEvidence(
         now_ns=now_ns,
         slot_count=desired_canaries(rollout, replicas),
         max_failure_ratio=update_policy(service.spec, is_rollback=False).max_failure_ratio,
-        slots=record_slots(canaries, context, now_ns, lambda task: task.id not in excused_ids),
+        slots=record_slots(canaries, context, now_ns),
     )
     failure = judge(evidence, CANARY).failure
     return "" if failure is None else f"{failure.task} failed: {failure.error}"

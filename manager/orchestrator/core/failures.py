@@ -33,14 +33,16 @@ _KINDS: Final = {
 class ReleaseContext(Struct, frozen=True, kw_only=True):
     """The facts about a release that decide which failures are its own.
 
-    since_ns:      when it began.
-    progress_ns:   when it last made progress. An earlier loop may be due to a missing dependency.
-    known_errors:  the errors with which the service kept crashing before it.
+    since_ns:        when it began.
+    progress_ns:     when it last made progress. An earlier loop may be due to a missing dependency.
+    known_errors:    the errors with which the service kept crashing before it.
+    locked_out_ids:  the tasks whose password a rotation has replaced in their database.
     """
 
     since_ns: int
     progress_ns: int = 0
     known_errors: Collection[str] = ()
+    locked_out_ids: Collection[str] = ()
 
 
 def record_slots(
@@ -115,7 +117,7 @@ def _group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
 
 def _record_exit(task: Task, slot: Sequence[Task], context: ReleaseContext) -> TaskFailure:
     is_job, is_final = task.job_iteration is not None, is_finished(task, task.ended_ns)
-    excuses = _list_excuses(summarize_error(task), task.reasons, context)
+    excuses = _list_excuses(task, summarize_error(task), task.reasons, context)
     if died_with_node(task) or _was_replaced(task, slot):
         excuses.add(Excuse.NODE)
     if task.running_ns < context.since_ns:
@@ -140,7 +142,7 @@ def _record_series(
     task: Task, crashes: CrashCount, context: ReleaseContext, now_ns: int
 ) -> TaskFailure:
     reasons = parse_task_error(crashes.error)
-    excuses = _list_excuses(crashes.error, reasons, context)
+    excuses = _list_excuses(task, crashes.error, reasons, context)
     if crashes.count == 1 or crashes.first_ns < context.since_ns:
         excuses.add(Excuse.OLD_TASK)  # the count does not say when its first task started
     return TaskFailure(
@@ -159,12 +161,13 @@ def _record_series(
 
 
 def _list_excuses(
-    error: str, reasons: Collection[TaskReason], context: ReleaseContext
+    task: Task, error: str, reasons: Collection[TaskReason], context: ReleaseContext
 ) -> set[Excuse]:
     applies = {
         Excuse.NODE: TaskReason.CONSTRAINTS_NOT_MET in reasons,
         Excuse.FULL_DISK: TaskReason.DISK_FULL in reasons,
         Excuse.KNOWN: error in context.known_errors,
+        Excuse.LOCKOUT: task.id in context.locked_out_ids,
     }
     return {excuse for excuse, is_true in applies.items() if is_true}
 

@@ -16,7 +16,7 @@ from manager.releases.requests import REPORT_DELAY_NS
 from manager.rollouts.analysis.core.reports import GatewayReports, NodeCounts
 from manager.rollouts.core.changes import apply_verdict
 from manager.rollouts.core.machine import Verdict, may_fail_on_checks
-from manager.rollouts.core.outages import list_excused_canaries
+from manager.rollouts.core.outages import list_locked_out_canaries
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock
@@ -57,7 +57,7 @@ class RequestAnalysisLoop:
         now_ns, service = self._store.now_ns(), view.services.require(service_id)
         is_excused = any(
             now_ns < (task.ended_ns or now_ns) + REPORT_DELAY_NS
-            for task in list_excused_canaries(view, service)
+            for task in list_locked_out_canaries(view, service)
         )
         # `instance` changes when a node's proxy restarts, which resets its cumulative counts.
         for node_id, instance, counts in node_counts:

@@ -61,7 +61,7 @@ def find_disruption_end_ns(
     return max([available_ns, *(node.meta.updated_ns for node in nodes)])
 
 
-def list_excused_canaries(view: View, service: Service) -> list[Task]:
+def list_locked_out_canaries(view: View, service: Service) -> list[Task]:
     """Return the canary tasks that a rotation has locked out, and replaces with working ones."""
     if not list_databases(view, service) or is_locked_out(view, service.spec.TaskTemplate):
         return []
