@@ -35,7 +35,8 @@ _SYSCTL_DIRECTORY = Path("/proc/sys/net/netfilter")
 class TrackedFlow(NamedTuple):
     """A conntrack entry.
 
-    original_tuple:  the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
+    original_tuple:  the raw tuple of the client's packets (CTA_TUPLE_ORIG).
+    reply_tuple:     the raw tuple of the target's packets (CTA_TUPLE_REPLY).
     is_dnat:         the destination was translated (DNAT).
     is_answered:     a packet was seen in the reply direction.
     unacked_s:       the time since the last packet of a TCP flow with unacknowledged data, or None
@@ -44,6 +45,7 @@ class TrackedFlow(NamedTuple):
 
     family: int
     original_tuple: bytes
+    reply_tuple: bytes
     protocol: int
     is_dnat: bool
     is_answered: bool
@@ -89,9 +91,10 @@ class Conntrack:
 
     def delete(self, flow: TrackedFlow) -> None:
         """Delete a flow, if it still exists, so that its next packet is load-balanced again."""
-        body = _pack_nfgenmsg(flow.family) + pack_attribute(
-            _TUPLE_ORIG | _NESTED, flow.original_tuple
-        )
+        # The client may have reused its port since the flow was listed. Only the reply tuple names
+        # the target, and so spares a new flow to another one.
+        selector = pack_attribute(_TUPLE_REPLY | _NESTED, flow.reply_tuple)
+        body = _pack_nfgenmsg(flow.family) + selector
         self._connection.send(NetlinkMessage(_DELETE, _REQUEST | _ACK, body), ignore={_ENOENT})
 
     def close(self) -> None:
@@ -118,6 +121,7 @@ class Conntrack:
         return TrackedFlow(
             family=family,
             original_tuple=attributes[_TUPLE_ORIG],
+            reply_tuple=attributes[_TUPLE_REPLY],
             protocol=transport.get(_PROTO_NUMBER, b"\0")[0],
             is_dnat=bool(status & _IPS_DST_NAT),
             is_answered=bool(status & _IPS_SEEN_REPLY),

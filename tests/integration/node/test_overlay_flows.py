@@ -8,11 +8,12 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 
 from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.overlay.adapters.conntrack import Conntrack
 from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
@@ -125,6 +126,24 @@ def test_pending_connections_fail_over_from_a_silent_task(pair: list[OverlayNode
                 ),
                 "the remaining task to respond",
             )
+
+
+def test_deleting_a_flow_spares_a_new_flow_from_the_same_port(pair: list[OverlayNode]) -> None:
+    """A busy client reuses its port between the listing of a flow and its deletion."""
+    node1, _ = pair
+    with (
+        node1.inside("c", lambda: socket.socket(type=socket.SOCK_DGRAM)) as client,
+        closing(node1.inside("c", Conntrack)) as table,
+    ):
+        client.sendto(b"old", (VIP, PORT))
+        (old_flow,) = table.list_flows([ADDRESSES["t2"]], protocol=socket.IPPROTO_UDP)
+        table.delete(old_flow)
+        set_targets(node1, "t1")
+        client.sendto(b"new", (VIP, PORT))
+
+        table.delete(old_flow)
+
+        assert has_flow_to(netns_of(node1, "c"), ADDRESSES["t1"])
 
 
 def test_established_connection_to_a_dead_task_is_reset(
