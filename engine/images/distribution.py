@@ -78,7 +78,7 @@ async def inspect_for_service(
     """Describe the image that a service with this name would run, so that a client can pin it.
 
     A tag means the registry's image. If no registry resolves it, it means the newest image of that
-    name that was built or loaded on any node.
+    name that was built or loaded on any node, unless a service runs the tag from its registry.
     Errors:  as `inspect_distribution`.
     """
     if PINNED_LOCAL_IMAGES.is_disabled_at(env.settings.compatibility_level):
@@ -106,7 +106,7 @@ async def inspect_for_service(
 async def _inspect(
     env: ImagesEnv, reference: Reference, auth: AuthConfig | None
 ) -> DistributionInspect:
-    fetched = await env.registry.manifest(reference, auth)
+    fetched = await env.registry.resolve(reference, auth)
     manifest = parse_manifest(fetched.document)
     check_media_type(reference.familiar, fetched.media_type, manifest)
     media_type = fetched.media_type or manifest.mediaType

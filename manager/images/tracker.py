@@ -12,7 +12,7 @@ from manager.images.cleanup.core.leases import CopyLeases
 from manager.images.core.copy_table import CopyTable
 from manager.images.core.grants import is_needed_by_task
 from manager.images.core.inventory import ImageInventory, NodeImage
-from manager.images.core.recall import choose_image
+from manager.images.core.recall import choose_image, is_registry_tag
 from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
@@ -98,10 +98,12 @@ class ImageTracker:
                     await asyncio.wait_for(self.changed.wait(), wait_s)
             else:
                 break
-        images = self.copies.list_by_repository(reference.name)
-        return choose_image(
-            self._store.view(), self.inventory, held, images, name, query.Namespaces
-        )
+        view, images = self._store.view(), self.copies.list_by_repository(reference.name)
+        image = choose_image(view, self.inventory, held, images, name, query.Namespaces)
+        if image is None or reference.digest:
+            return image
+        is_taken = is_registry_tag(view, self.inventory, self.copies, reference, query.Namespaces)
+        return None if is_taken else image
 
     async def locate(self, node_id: str, query: SourceQuery) -> SourceReply:
         """Choose the source of one part of an image for a node. Errors: Forbidden."""

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from skep.api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument, SkepError
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
+from skep.process.ttl_cache import TtlCache
 from skep.registry.core.auth import basic_auth_header, registry_domain
 from skep.registry.core.digest import algorithm_of, digest_of
 from skep.registry.core.endpoints import RegistryEndpoint
@@ -49,6 +50,9 @@ Result = TypeVar("Result")
 _MAX_TAG_LIST_BYTES = 8 << 20
 _MAX_SEARCH_BYTES = 1 << 20
 _MANIFEST_ATTEMPTS = 3
+_ACCEPT = {"Accept": ", ".join(ACCEPTED_MANIFESTS)}
+_RESOLVED_TTL_S = 7 * 24 * 3600
+_MAX_RESOLVED_BYTES = 32 << 10
 _MAX_PING_BYTES = 64 << 10
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-\d+/(?:\d+|\*)")
 
@@ -63,6 +67,7 @@ class HttpRegistry:
     def __init__(self, settings: LiveRegistrySettings) -> None:
         self._settings = settings
         self._requests = RegistryRequests(settings)
+        self._resolved: TtlCache[str, FetchedManifest] = TtlCache(_RESOLVED_TTL_S)
         uploader = Uploader(self._requests)
         self.blob_size = uploader.blob_size
         self.mount = uploader.mount
@@ -73,6 +78,25 @@ class HttpRegistry:
         """Implement `Registry.manifest`."""
         return await self._retry_briefly(lambda: self._fetch_manifest(reference, auth))
 
+    async def resolve(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
+        """Implement `Registry.resolve`."""
+        known = self._resolved.get(str(reference))
+        if known is not None and await self._find_digest(reference, auth) == known.digest:
+            return known
+        fetched = await self.manifest(reference, auth)
+        if len(fetched.document) <= _MAX_RESOLVED_BYTES:
+            self._resolved.put(str(reference), fetched)
+        return fetched
+
+    async def _find_digest(self, reference: Reference, auth: AuthConfig | None) -> str:
+        """Return the digest in the response to HEAD; "" for any other response."""
+        path = f"manifests/{reference.digest or reference.tag}"
+        try:
+            async with self._requests.get(reference, path, auth, _ACCEPT, method="HEAD") as head:
+                return head.headers.get("Docker-Content-Digest", "")
+        except SkepError:  # the GET that follows is retried, and its response explains the error
+            return ""
+
     async def _retry_briefly(self, request: Callable[[], Awaitable[Result]]) -> Result:
         attempts = min(_MANIFEST_ATTEMPTS, self._settings.current.max_download_attempts)
         return await with_retries(request, attempts, is_temporary_for_manifest)
@@ -81,9 +105,8 @@ class HttpRegistry:
         self, reference: Reference, auth: AuthConfig | None
     ) -> FetchedManifest:
         tag_or_digest = reference.digest or reference.tag
-        headers = {"Accept": ", ".join(ACCEPTED_MANIFESTS)}
         async with self._requests.get(
-            reference, f"manifests/{tag_or_digest}", auth, headers
+            reference, f"manifests/{tag_or_digest}", auth, _ACCEPT
         ) as response:
             document = await read_limited(response, MAX_MANIFEST_BYTES, "image manifest")
             media_type = parse_media_type(response.headers.get("Content-Type", ""))

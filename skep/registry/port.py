@@ -101,6 +101,9 @@ class Registry(Protocol):
                  digest, too large), Internal (network or registry error).
         """
 
+    async def resolve(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
+        """As `manifest`, but confirm an unchanged one with HEAD, which costs no pull quota."""
+
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:

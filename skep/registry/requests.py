@@ -84,6 +84,8 @@ class RegistryRequests:
         auth: AuthConfig | None,
         headers: Mapping[str, str],
         absent: Set[int] = frozenset(),
+        *,
+        method: str = "GET",
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Try each endpoint; yield the first successful response, or raise the last error.
 
@@ -93,7 +95,7 @@ class RegistryRequests:
         scope = f"repository:{reference.path}:pull"
         for endpoint in await self.hosts.get_endpoints(reference.domain):
             expected = _SUCCESS_STATUSES if endpoint.is_mirror else _SUCCESS_STATUSES | absent
-            request = RegistryRequest("GET", path, scope, expected, headers)
+            request = RegistryRequest(method, path, scope, expected, headers)
             try:
                 response = await self._read(endpoint, reference, request, auth)
             except RegistryUnreachable as error:
@@ -169,7 +171,7 @@ class RegistryRequests:
         request: RegistryRequest,
         auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
-        """Send a GET to an endpoint; return a response with an expected status."""
+        """Send a read to an endpoint; return a response with an expected status."""
         url = f"{endpoint.url}/v2/{reference.path}/{request.target}"
         response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
         # A registry may give a blob any media type, but only a proxy answers other paths with HTML.

@@ -17,7 +17,7 @@ from skep.api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Uns
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.registry.client import HttpRegistry
-from skep.registry.core.errors import LoginFailed, RegistryRefused
+from skep.registry.core.errors import LoginFailed, RegistryRefused, TooManyRequests
 from skep.registry.core.manifest import Descriptor
 from skep.registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
@@ -59,6 +59,25 @@ async def test_token_is_cached(client: Registry, server: TokenRegistry) -> None:
     tokens = [path for path, _ in server.requests if path.startswith("/token")]
     assert tokens == ["/token?account=ann&scope=repository%3Ax%3Apull&service=test"]
     assert len(server.requests) == 4
+
+
+async def test_unchanged_tag_is_resolved_without_pull_quota(client, server):
+    await client.resolve(image(server), ANN)
+    server.has_quota = False
+
+    assert (await client.resolve(image(server), ANN)).document == MANIFEST
+    with pytest.raises(RegistryRefused, match="unauthorized"):
+        await client.resolve(image(server), None)
+
+
+async def test_changed_tag_is_never_resolved_to_its_former_manifest(client, server):
+    await client.resolve(image(server), ANN)
+    server.responses, server.has_quota = {"/v2/x/manifests/latest": b"{}"}, False
+
+    with pytest.raises(TooManyRequests):
+        await client.resolve(image(server), ANN)
+    server.has_quota = True
+    assert (await client.resolve(image(server), ANN)).document == b"{}"
 
 
 async def test_private_image_hidden_from_anonymous_is_pulled_with_credentials(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -27,6 +28,7 @@ class TokenRegistry:
     failures: dict[str, list[web.Response]] = field(default_factory=dict)
     allows_anonymous: bool = False
     hides_private: bool = False
+    has_quota: bool = True
     realm: str = ""
     host: str = ""
     proxy_authorization: str = ""
@@ -50,6 +52,8 @@ class TokenRegistry:
             realm = self.realm or f"http://{self.host}/token"
             challenge = f'Bearer realm="{realm}",service="test",scope="repository:x:pull"'
             return web.Response(status=401, headers={"WWW-Authenticate": challenge})
+        if not self.has_quota and request.method == "GET" and "/manifests/" in request.path:
+            return web.json_response({"errors": [{"code": "TOOMANYREQUESTS"}]}, status=429)
         content = self.responses.get(request.path_qs, self.responses.get(request.path))
         if isinstance(content, str):
             return web.Response(status=307, headers={"Location": content})
@@ -57,6 +61,7 @@ class TokenRegistry:
             kind = self.content_types.get(request.path, "application/octet-stream")
             link = self.links.get(request.path_qs)
             headers = {"Link": f'<{link}>; rel="next"'} if link else {}
+            headers["Docker-Content-Digest"] = f"sha256:{hashlib.sha256(content).hexdigest()}"
             return web.Response(body=content, content_type=kind, headers=headers)
         return web.Response(status=200 if request.path == "/v2/" else 404)
 

@@ -8,6 +8,7 @@ from manager.orchestrator.core.slots import list_eligible_node_ids
 from manager.reporting.finding import join_names
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.remarks import Remark
+from manager.state.objects.service import Service
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.local_images import find_local_image, lacks_image_sharing
 from manager.state.queries.node_release import has_engine_0_5
@@ -18,14 +19,37 @@ from skep.api.labels.table.services import BUILT_FROM, VOLUME_FROM_IMAGE
 from skep.api.types.hazards import HazardKind
 from skep.api.types.nodes import has_engine
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.printable import sanitize_line
+
+
+def check_tags(comparison: Comparison) -> Iterator[Remark]:
+    """Yield a blocking hazard for each service whose tag the client could not resolve."""
+    request = comparison.request
+    for name, error in request.UnresolvedTags.items():
+        if (service := _find_own_service(comparison, name)) is None:
+            continue
+        tag, is_pinned, _ = get_image(service.spec).partition("@")
+        remedy = "check the name, and try again"
+        if name in request.DeniedServices:
+            remedy = _suggest_login(service)
+        if is_pinned:
+            effect, skip = "a newer image is not deployed", "changed keeps the running image"
+        else:
+            effect, skip = "nodes may run different or older images", "never deploys the bare tag"
+        yield Remark.hazard(
+            HazardKind.REGISTRY,
+            f"service {name}",
+            f"{tag} cannot be resolved, so {effect}: {sanitize_line(error)}",
+            f"{remedy}; --resolve-image {skip}",
+        ).as_blocking(tag, stack=comparison.stack)
 
 
 def check_logins(comparison: Comparison) -> Iterator[Remark]:
     """Yield a hazard for each service that lacks valid credentials for its image's registry."""
     request = comparison.request
     for name in request.DeniedServices:
-        service = comparison.tx.services.find(name=name)
-        if service is None or service.spec.Labels.get(NAMESPACE_LABEL) != comparison.stack:
+        service = _find_own_service(comparison, name)
+        if service is None or name in request.UnresolvedTags:
             continue
         registry = get_registry(service.spec.TaskTemplate)
         is_changed = any(change.Name == name for change in comparison.changes)
@@ -40,8 +64,19 @@ def check_logins(comparison: Comparison) -> Iterator[Remark]:
             HazardKind.REGISTRY,
             f"service {name}",
             f"{problem}, so tasks can start only while a node still has the image",
-            f"run `docker login {registry}`, and deploy with --with-registry-auth",
+            _suggest_login(service),
         )
+
+
+def _find_own_service(comparison: Comparison, name: str) -> Service | None:
+    service = comparison.tx.services.find(name=name)
+    is_own = service is not None and service.spec.Labels.get(NAMESPACE_LABEL) == comparison.stack
+    return service if is_own else None
+
+
+def _suggest_login(service: Service) -> str:
+    registry = get_registry(service.spec.TaskTemplate)
+    return f"run `docker login {registry}`, and deploy with --with-registry-auth"
 
 
 def check_older_nodes(comparison: Comparison) -> Iterator[Remark]:

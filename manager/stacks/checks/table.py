@@ -64,6 +64,7 @@ CHECKS: Final = (
     _Check(placement.check_tasks, _ALL, _When.ALWAYS),
     _Check(renames.explain_taken_addresses, _DEPLOY, _When.REFUSED),
     _Check(credentials.check_variables, _REVISION, _When.ALWAYS),
+    _Check(images.check_tags, _DEPLOY, _When.ALWAYS),
     _Check(images.check_logins, _DEPLOY, _When.ALWAYS),
     _Check(images.check_older_nodes, _DEPLOY, _When.ALWAYS),
     _Check(images.check_mounted_images, _DEPLOY, _When.ALWAYS),

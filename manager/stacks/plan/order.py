@@ -245,6 +245,7 @@ def _filter_request(
         Accept=[],
         CommitOrders={},
         KeepsImages=False,
+        UnresolvedTags={},
         Notes=[],
         ShowsNotes=False,
     )

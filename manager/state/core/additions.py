@@ -85,6 +85,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "Accept": 5,
         "PromotedFrom": 5,
         "KeepsImages": 5,
+        "UnresolvedTags": 6,
         "CommitOrders": 5,
         "Notes": 5,
         "ShowsNotes": 5,

@@ -154,6 +154,19 @@ UNPAUSED_ROLLBACKS: Final = _stack_default(
     "waits for that canary, and pauses with it",
     "does not wait",
 )
+UNRESOLVED_TAGS: Final = _stack_default(
+    "a deploy with a tag that no registry and no local image resolves",
+    "warns, and keeps the running digest or lets each node look for the tag",
+    "stops at a hazard, unless `--resolve-image` skips that tag",
+)
+REGISTRY_TAGS: Final = BehaviorChange(
+    "a tag that a service runs from its registry, while that registry does not resolve it",
+    "means a node's image of that name, or a build of the service's source",
+    "is unresolved; a local image needs its digest, and a build needs `--build`",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
 GUESSED_CREDENTIALS: Final = _stack_default(
     "a plan with a changed secret or password that no known database reads, or that declares a "
     "database whose password the running clients already have",

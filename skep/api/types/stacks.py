@@ -125,6 +125,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RestoreSecrets: whether a secret may revert to a value that a rotation has replaced. If
     unset, the stack's defaults apply. If false, new secret values survive a failed deploy.
     DeniedServices: the services whose registry denied access because the client is not logged in.
+    UnresolvedTags: the error of each failed lookup of a tag, by service. Each is a blocking hazard.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
     Accept: the names of the blocking hazards that do not stop this deploy.
     CommitOrders: the checkout's `CommitOrder` relative to a deployed commit, by that commit.
@@ -150,6 +151,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Defaults: StackDefaults | None = None
     RestoreSecrets: bool | None = None
     DeniedServices: list[str] = field(default_factory=list)
+    UnresolvedTags: dict[str, str] = field(default_factory=dict)
     Project: StackProject | None = None
     Accept: list[str] = field(default_factory=list)
     CommitOrders: dict[str, str] = field(default_factory=dict)

@@ -208,7 +208,8 @@ def _drop_registry_images(
     if options.resolve_image == "never":
         provided, reason = candidates, "--resolve-image is never"
     else:
-        provided, reason = lookup.select_in_registry(candidates), "its registry has it"
+        provided = lookup.select_in_registry(replace(stack, Services=candidates))
+        reason = "it comes from its registry"
     for image in dict.fromkeys(get_reference(service).familiar for service in provided):
         notes.append(f"Not building {image}, since {reason}: --build builds it.")
     names = {service.Name for service in provided}

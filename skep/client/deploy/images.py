@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError, Unavailable
+from skep.api.labels.table.services import BUILT_FROM
+from skep.api.reasons.errors import ErrorReason
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.containers import HealthConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.services import Service, ServiceSpec
 from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
-from skep.client.connection.api_client import ApiClient, api_path
-from skep.client.output.terminal import print_warning
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.output.terminal import print_warnings
 
 _PARALLEL_LOOKUPS = 8
 # Docker's API has no distinct status code for registry auth failures, so match the message.
@@ -57,9 +59,9 @@ class ImageLookup:
     def __init__(self, api: ApiClient, auth_by_service: dict[str, str]) -> None:
         self._api = api
         self._auth_by_service = auth_by_service
-        self._results: dict[str, _RemoteImage | str] = {}
+        self._results: dict[str, _RemoteImage | SkepError] = {}
 
-    def inspect(self, image_by_service: dict[str, str]) -> dict[str, _RemoteImage | str]:
+    def inspect(self, image_by_service: dict[str, str]) -> dict[str, _RemoteImage | SkepError]:
         """Return the digest and platforms of each image, or the error of its lookup."""
         auth_by_image = {
             image: self._auth_by_service.get(name, "")
@@ -76,19 +78,40 @@ class ImageLookup:
         """Return the digest of an image in a registry, or else of one that only nodes have."""
         image = parse_normalized(image).with_default_tag().familiar
         remote = self.inspect({service: image})[image]
-        if isinstance(remote, str) or (remote.Descriptor.size != 0) != in_registry:
+        if isinstance(remote, SkepError) or (remote.Descriptor.size != 0) != in_registry:
             return ""
         return remote.Descriptor.digest
 
-    def select_in_registry(self, services: Sequence[ServiceSpec]) -> list[ServiceSpec]:
-        """Return the services whose image a registry has."""
-        images = {service.Name: get_image(_with_default_tag(service)) for service in services}
+    def select_in_registry(self, stack: StackSpec) -> list[ServiceSpec]:
+        """Return the services whose image comes from a registry.
+
+        A failed lookup does not prove that a registry lacks the image that a service runs from it.
+        """
+        images = {service.Name: get_image(_with_default_tag(service)) for service in stack.Services}
         lookups = self.inspect(images)
+        results = {name: lookups[image] for name, image in images.items()}
+        names = {
+            n for n, r in results.items() if isinstance(r, _RemoteImage) and r.Descriptor.size != 0
+        }
+        if failed := {name for name, result in results.items() if isinstance(result, SkepError)}:
+            names |= {
+                spec.Name
+                for spec in self.list_unchanged(stack)
+                if spec.Name in failed
+                and "@" in get_image(spec)
+                and not BUILT_FROM.is_set(spec.Labels)
+            }
+        return [service for service in stack.Services if service.Name in names]
+
+    def list_unchanged(self, stack: StackSpec) -> list[ServiceSpec]:
+        """Return the deployed services whose image name is unchanged since their last deploy."""
+        filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
+        deployed_services = self._api.get("/services", list[Service], query={"filters": filters})
+        images = {s.Name: s.Labels.get(IMAGE_LABEL, "") for s in stack.Services}
         return [
-            service
-            for service in services
-            if isinstance(remote := lookups[images[service.Name]], _RemoteImage)
-            and remote.Descriptor.size != 0
+            spec
+            for spec in (service.Spec for service in deployed_services)
+            if spec.Name in images and images[spec.Name] == spec.Labels.get(IMAGE_LABEL)
         ]
 
 
@@ -111,72 +134,84 @@ def has_health_check(api: ApiClient, image: str) -> bool:
     return bool(test) and test != ["NONE"]
 
 
+class PinnedStack(Struct, frozen=True):
+    """A stack with digests, and the services whose lookup has failed.
+
+    unresolved:  the error by service, if a hazard of the plan must report it.
+    denied:      the services whose registry has denied access.
+    """
+
+    stack: StackSpec
+    unresolved: dict[str, str] = field(default_factory=dict)
+    denied: list[str] = field(default_factory=list)
+
+
 def pin_images(
-    api: ApiClient,
     stack: StackSpec,
     policy: str,
     lookup: ImageLookup,
     get_hint: Callable[[str], str] = lambda _image: "",
     built: Collection[str] = (),
-) -> tuple[StackSpec, list[str]]:
+    *,
+    needs_digests: bool,
+) -> PinnedStack:
     """Pin each service's image to its digest and platforms.
 
-    Returns the updated stack, and the names of the services whose registry denied access.
     policy: when to resolve digests: `always`, `changed` or `never`. If a tag is sent without a
     digest, the manager keeps the digest that it has stored.
     get_hint: returns a hint for an image whose digest could not be resolved, or "".
     built: the names of the services with built images, for which no registry is asked.
+    needs_digests: an unresolved tag must stop the deploy. Otherwise it gets a warning.
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
-        return stack, []
-    unchanged = _list_unchanged_services(api, stack) if policy == "changed" else []
+        return PinnedStack(stack)
+    unchanged = lookup.list_unchanged(stack) if policy == "changed" else []
     skipped = {*(spec.Name for spec in unchanged), *built}
-    image_by_service = {s.Name: get_image(s) for s in stack.Services if s.Name not in skipped}
-    lookups = lookup.inspect(image_by_service)
-    errors = {image: remote for image, remote in lookups.items() if isinstance(remote, str)}
-    deployed = _list_unchanged_services(api, stack) if errors else []
+    images = {s.Name: get_image(s) for s in stack.Services if s.Name not in skipped}
+    lookups = lookup.inspect(images)
+    results = {name: lookups[image] for name, image in images.items() if image}
+    errors = {name: result for name, result in results.items() if isinstance(result, SkepError)}
+    # A manager without an engine has no such route, and so never pins a tag.
+    unresolved = {
+        name: error.message
+        for name, error in errors.items()
+        if needs_digests and "@" not in images[name] and not _lacks_route(error)
+    }
+    if warned := {name: error for name, error in errors.items() if name not in unresolved}:
+        print_warnings(_describe_failures(warned, images, lookup.list_unchanged(stack)))
+    print_warnings(filter(None, map(get_hint, dict.fromkeys(images[name] for name in errors))))
+    services = [
+        _pin(service, result)
+        if isinstance(result := results.get(service.Name), _RemoteImage)
+        else service
+        for service in stack.Services
+    ]
+    denied = [name for name, error in errors.items() if _AUTH_ERROR.search(error.message)]
+    return PinnedStack(replace(stack, Services=services), unresolved, denied)
+
+
+def _lacks_route(error: SkepError) -> bool:
+    return isinstance(error, ErrorResponse) and ErrorReason.NO_ROUTE in error.reasons
+
+
+def _describe_failures(
+    errors: Mapping[str, SkepError], images: Mapping[str, str], deployed: Iterable[ServiceSpec]
+) -> Iterator[str]:
+    """Yield one warning for each image whose lookup has failed, given the errors by service."""
     pinned = {spec.Name for spec in deployed if "@" in get_image(spec)}
-    unpinned_images = {image for name, image in image_by_service.items() if name not in pinned}
-    for image, error in errors.items():
+    unpinned_images = {images[name] for name in errors if name not in pinned}
+    for image, error in {images[name]: error for name, error in errors.items()}.items():
         effect = (
             "nodes may differ"
             if image in unpinned_images or "@" in image
             else "a newer image with this tag is not deployed"
         )
-        print_warning(f"image {image} gets no new digest, so {effect}: {error}")
-        if hint := get_hint(image):
-            print_warning(hint)
-    services = [
-        _pin(service, remote_image)
-        if isinstance(
-            remote_image := lookups.get(image_by_service.get(service.Name, "")), _RemoteImage
-        )
-        else service
-        for service in stack.Services
-    ]
-    denied_services = [
-        name
-        for name, image in image_by_service.items()
-        if isinstance(reason := lookups.get(image), str) and _AUTH_ERROR.search(reason)
-    ]
-    return replace(stack, Services=services), denied_services
+        yield f"image {image} gets no new digest, so {effect}: {error.message}"
 
 
-def _list_unchanged_services(api: ApiClient, stack: StackSpec) -> list[ServiceSpec]:
-    """Return the deployed services whose image name is unchanged since their last deploy."""
-    filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
-    deployed_services = api.get("/services", list[Service], query={"filters": filters})
-    images = {s.Name: s.Labels.get(IMAGE_LABEL, "") for s in stack.Services}
-    return [
-        spec
-        for spec in (service.Spec for service in deployed_services)
-        if spec.Name in images and images[spec.Name] == spec.Labels.get(IMAGE_LABEL)
-    ]
-
-
-def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
-    """Return an image's digest and platforms, or the error message if the lookup fails."""
+def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage | SkepError:
+    """Return an image's digest and platforms, or the error if the lookup fails."""
     headers = {"X-Registry-Auth": auth} if auth else {}
     try:
         return api.get(
@@ -185,7 +220,7 @@ def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage
     except Unavailable:  # the daemon itself cannot be reached
         raise
     except SkepError as error:
-        return error.message
+        return error
 
 
 def _with_default_tag(service: ServiceSpec) -> ServiceSpec:

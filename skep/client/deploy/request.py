@@ -15,6 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_4 import STACK_BUILDS, VOLUME_HOMES
+from skep.api.behavior_changes.v0_6 import UNRESOLVED_TAGS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.registry import find_label
@@ -176,14 +177,20 @@ def _choose_images(
         stack = with_services(stack, built)
         print_lines(() if options.wait.quiet else builds.notes, sys.stderr)
     get_hint = partial(_suggest_registry_auth, images)
-    stack, denied_services = pin_images(
-        api, stack, images.resolve_image, lookup, get_hint, [service.Name for service in built]
+    pinned = pin_images(
+        stack,
+        images.resolve_image,
+        lookup,
+        get_hint,
+        [service.Name for service in built],
+        needs_digests=defaults.includes(UNRESOLVED_TAGS),
     )
     request = replace(
         prepared.request,
-        Spec=stack,
+        Spec=pinned.stack,
         RegistryAuth=auth,
-        DeniedServices=denied_services,
+        DeniedServices=pinned.denied,
+        UnresolvedTags=pinned.unresolved,
         PromotedFrom=promotion.describe_source() if promotion else "",
         KeepsImages=builds is not None and builds.keeps_images,
     )

@@ -25,4 +25,4 @@ volumes: {static: &local {driver: local}, proxy: *local, media: *local, reports:
 ---
 name: docker-compose.yml
 files: {app.env: DB_HOST=postgres, db.env: POSTGRES_PASSWORD=swordfish, startup/users.py: users, settings/main.py: main, settings/ldap/__init__.py: ""}
-warnings: [since its registry has it]
+warnings: [since it comes from its registry]

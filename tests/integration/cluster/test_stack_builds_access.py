@@ -116,7 +116,7 @@ def test_image_of_a_registry_wins_unless_a_build_is_demanded(swarm, registry, tm
 
     taken = shell.run(swarm[0], f"{login}; TAG=1 {plan}")
 
-    assert f"Not building {registry.host}/base:1, since its registry has it" in taken
+    assert f"Not building {registry.host}/base:1, since it comes from its registry" in taken
     assert "* build" not in taken
     assert "* build" in shell.run(swarm[0], f"TAG=1 {plan} --build")
     assert "* build" in shell.run(swarm[0], f"TAG=2 {plan}")

@@ -201,6 +201,17 @@ def test_tag_of_a_removed_builder_still_means_its_image(cluster):
     assert resolve(cluster, "web:1") == digest(3)
 
 
+@pytest.mark.parametrize("count", [0, 1])
+def test_tag_that_a_service_runs_from_a_registry_never_means_a_local_image(cluster, count):
+    cluster.build("w1", 1)
+    cluster.build("w1", 3, tag="3")
+
+    create(cluster, web(2, count=count))
+
+    assert (resolve(cluster, "web:1"), resolve(cluster, "web:3")) == (None, digest(3))
+    assert resolve(cluster, f"web:1@{digest(1)}") == digest(1)
+
+
 def test_drained_node_keeps_a_copy_that_no_other_node_can_take(cluster):
     cluster.build("w1", 1)
     create(cluster, on_node(web(), "w2"))

@@ -1,8 +1,9 @@
-"""The warning about an image whose tag cannot be resolved."""
+"""Images whose tags cannot be resolved."""
 
 import pytest
 
 from skep.api.errors import NotFound
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.services import Service
 from skep.api.types.stacks import IMAGE_LABEL
 from skep.client.deploy.images import ImageLookup, pin_images
@@ -10,6 +11,7 @@ from tests.unit.manager.stacks.harness import service, stack
 
 IMAGE = "registry.test/app:1"
 PINNED = f"{IMAGE}@sha256:{'a' * 64}"
+NAMED = {IMAGE_LABEL: IMAGE}
 
 
 class ApiWithoutRegistry:
@@ -38,6 +40,36 @@ def test_warning_names_the_effect_of_an_unresolved_tag(capsys, deployed, effect)
     api = ApiWithoutRegistry([Service(ID="1", Spec=spec) for spec in specs])
     wanted = stack(service("web", IMAGE, labels={IMAGE_LABEL: IMAGE}))
 
-    pin_images(api, wanted, "always", ImageLookup(api, {}))
+    pin_images(wanted, "always", ImageLookup(api, {}), needs_digests=False)
 
     assert f"gets no new digest, so {effect}: no basic" in capsys.readouterr().err
+
+
+def test_unresolved_tag_goes_to_the_plan_instead_of_a_warning(capsys):
+    wanted = stack(service("web", IMAGE), service("api", PINNED))
+
+    pinned = pin_images(
+        wanted, "always", ImageLookup(ApiWithoutRegistry([]), {}), needs_digests=True
+    )
+
+    assert pinned.unresolved == {"shop_web": "no basic auth credentials"}
+    assert [PINNED in line for line in capsys.readouterr().err.splitlines()] == [True]
+
+
+@pytest.mark.parametrize("policy", ["changed", "never"])
+def test_tag_that_the_policy_skips_is_not_unresolved(policy):
+    api = ApiWithoutRegistry([Service(ID="1", Spec=service("web", PINNED, labels=NAMED))])
+    wanted = stack(service("web", IMAGE, labels=NAMED))
+
+    assert pin_images(wanted, policy, ImageLookup(api, {}), needs_digests=True).unresolved == {}
+
+
+@pytest.mark.parametrize(
+    ("image", "labels", "is_in_registry"),
+    [(PINNED, {}, True), (PINNED, {BUILT_FROM.name: "inputs"}, False), (IMAGE, {}, False)],
+)
+def test_failed_lookup_builds_nothing_in_place_of_a_registry_image(image, labels, is_in_registry):
+    api = ApiWithoutRegistry([Service(ID="1", Spec=service("web", image, labels=NAMED | labels))])
+    wanted = stack(service("web", IMAGE, labels=NAMED))
+
+    assert bool(ImageLookup(api, {}).select_in_registry(wanted)) == is_in_registry
