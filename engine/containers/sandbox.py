@@ -11,6 +11,7 @@ from engine.containers.core.etc_files import nameservers
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
+from engine.core.owners import find_labelled_stack
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.ports.network import UserNamespace
@@ -60,6 +61,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         ),
         user_namespace=_get_user_namespace(env, record),
         is_in_scope=scopes is not None and record.stack in scopes.by_stack,
+        stack=find_labelled_stack(record.config.Labels) if record.is_task else "",
     )
     sandbox = await open_sandbox(env.networks, request)
     if mode == "none":

@@ -53,10 +53,12 @@ def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord])
         for link in endpoint.settings.Links or []:
             target, alias = parse_link(link.lower())
             links[endpoint.network_id, alias] = target
+    ordered = [network for network, _ in sort_by_priority(resolvable_endpoints)]
+    if record.stack:  # on a shared network, another stack may use the same aliases
+        ordered.sort(key=lambda network: network.stack != record.stack)
     return DnsView(
-        networks=tuple(
-            (network.id, network.name) for network, _ in sort_by_priority(resolvable_endpoints)
-        ),
+        networks=tuple((network.id, network.name) for network in ordered),
+        stack=record.stack.lower(),
         subnets=tuple(
             subnet.subnet for network, _ in resolvable_endpoints for subnet in network.subnets
         ),

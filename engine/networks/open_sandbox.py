@@ -80,6 +80,7 @@ async def _open(
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
             is_in_scope=request.is_in_scope,
+            stack=request.stack,
         )
         # On rollback, `after_leave` runs after the sandbox has been unregistered.
         undo.push_async_callback(env.drivers.after_leave, record, endpoints)

@@ -170,6 +170,7 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     upstream servers for its embedded DNS server. `has_exited` is set, in memory only, once the
     container has exited and its disconnect events have been published. `is_in_scope` is set if the
     container is confined to a scope of the access policy (unrelated to a network's scope).
+    `stack` is set only for a stack's task.
     """
 
     container_id: str
@@ -182,4 +183,5 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     hostname: str = ""
     nameservers: list[str] = field(default_factory=list)
     is_in_scope: bool = False
+    stack: str = ""
     has_exited: bool = field(default=False, name="is_left")

@@ -28,7 +28,7 @@ class SandboxRequest:
     `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `user_namespace`
     owns the network namespace; None means the host's. With `needs_gwbridge`, the sandbox joins
     `docker_gwbridge` regardless of its other networks. `is_in_scope` marks a container that the
-    access policy restricts to a scope.
+    access policy restricts to a scope. `stack` is set only for a stack's task.
     """
 
     container_id: str
@@ -42,6 +42,7 @@ class SandboxRequest:
     user_namespace: UserNamespace | None = None
     needs_gwbridge: bool = False
     is_in_scope: bool = False
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

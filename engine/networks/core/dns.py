@@ -24,6 +24,7 @@ from engine.networks.core.dns_message import (
 )
 
 ADDRESS = "127.0.0.11"
+TASKS_PREFIX = "tasks."
 
 # Matches DNS labels that could be public top-level domains. Queries for unknown names in such a
 # domain are forwarded, even if a network has the same name as the domain.
@@ -58,13 +59,14 @@ class DnsView(Struct, frozen=True, kw_only=True):
     `networks` holds (id, name) pairs in search order. `links` maps (network id, `--link` alias) to
     the target's name, in lower case. `subnets` holds the CIDRs of the container's networks.
     `may_forward` is False if all its networks are internal, to prevent data exfiltration over DNS
-    (CVE-2024-29018).
+    (CVE-2024-29018). `stack` is a task's stack, in lower case.
     """
 
     networks: tuple[tuple[str, str], ...]
     subnets: tuple[str, ...] = ()
     links: dict[tuple[str, str], str] = {}
     may_forward: bool = True
+    stack: str = ""
 
 
 class DnsDirectory:
@@ -137,14 +139,22 @@ class DnsDirectory:
         return all(names.get(name.lower(), {}).get(key) == entry for name in entry.names)
 
     def find(self, view: DnsView, query: str) -> list[DnsEntry]:
-        """Search the networks in order, and return the entries of the first match for a name."""
+        """Search the networks in order, and return the entries of the first match for a name.
+
+        A service of the task's own stack comes first, since stacks that share a network may give
+        their services the same short names.
+        """
+        first: list[DnsEntry] = []
         for network_id, network_name in view.networks:
             name = view.links.get((network_id, query), query)
             names = self._names.get(network_id, {})
-            unqualified = name.removesuffix(f".{network_name.lower()}") or name
-            if entries := names.get(name) or names.get(unqualified):
-                return list(entries.values())
-        return []
+            if name not in names:
+                name = name.removesuffix(f".{network_name.lower()}") or name
+            entries = [*names.get(name, {}).values()]
+            if own := [entry for entry in entries if _is_own_service(view, entry, name)]:
+                return own
+            first = first or entries
+        return first
 
     def reverse_lookup(self, view: DnsView, address: str) -> str:
         """Return the primary name for an IP address, or "" if there is none.
@@ -156,6 +166,12 @@ class DnsDirectory:
             if name:
                 return f"{name}.{network_name}" if _DOMAIN_SUFFIX.fullmatch(network_name) else name
         return ""
+
+
+def _is_own_service(view: DnsView, entry: DnsEntry, name: str) -> bool:
+    """Return whether an entry is the service that has this name in the file of a task's stack."""
+    service_name = entry.names[0].lower().removeprefix(TASKS_PREFIX)
+    return service_name == f"{view.stack}_{name.removeprefix(TASKS_PREFIX)}"
 
 
 def answer_query(

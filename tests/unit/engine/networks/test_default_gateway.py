@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+from msgspec.structs import replace
+
 from engine.networks.default_gateway import (
     choose_gateways,
     select_port_mapping_endpoint,
@@ -87,3 +90,16 @@ def test_default_bridge_has_no_dns_names_but_forwards_queries() -> None:
     assert view.networks == (("id-inner", "inner"),)
     assert view.may_forward
     assert set(build_dns_entries(record)) == {"id-inner"}
+
+
+@pytest.mark.parametrize(("stack", "first"), [("shop", "shop_default"), ("", "proxy")])
+def test_task_searches_the_networks_of_its_stack_first(stack, first):
+    shared, own = pair("proxy"), pair("shop_default", internal=True)
+    networks = [shared[0], replace(own[0], labels={"com.docker.stack.namespace": "shop"})]
+    record = SandboxRecord(
+        container_id="c1", container_name="web", endpoints=[shared[1], own[1]], stack=stack
+    )
+
+    view = build_dns_view(record, {network.id: network for network in networks})
+
+    assert view.networks[0][1] == first

@@ -6,6 +6,7 @@ import struct
 from ipaddress import ip_address
 
 import pytest
+from msgspec.structs import replace
 
 from engine.networks.core.dns import FORWARD, DnsDirectory, DnsEntry, DnsView, Forward, answer_query
 from engine.networks.core.dns_message import AAAA, PTR, A
@@ -49,6 +50,22 @@ def test_name_alias_and_short_id_resolve_with_or_without_network_suffix(
 ) -> None:
     assert resolve(directory, name) == ["10.1.0.2"]
     assert resolve(directory, name, AAAA) == ["fd00::2"]
+
+
+@pytest.mark.parametrize("own_network", ["n1", "n2"])
+@pytest.mark.parametrize("prefix", ["", "tasks."])
+def test_service_of_the_own_stack_hides_other_services_of_its_name(own_network, prefix):
+    directory = DnsDirectory()
+    stacks = [("shop-pr-1", "n1"), ("shop_test", "n1"), ("Shop", own_network)]
+    for number, (stack, network) in enumerate(stacks):
+        entry = DnsEntry((f"{prefix}{stack}_api", f"{prefix}api"), f"10.1.0.{number}")
+        directory.put(stack, {network: entry})
+
+    def find(stack):
+        return resolve(directory, f"{prefix}api", view=replace(VIEW, stack=stack))
+
+    assert (find("shop"), find("shop-pr-1")) == (["10.1.0.2"], ["10.1.0.0"])
+    assert find("proxy") == find("") == [f"10.1.0.{n}" for n in range(2 + (own_network == "n1"))]
 
 
 def test_restored_entries_last_until_their_network_is_known_again() -> None:
