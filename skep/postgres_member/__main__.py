@@ -29,7 +29,7 @@ _COMMANDS = {
 }
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT)
 # These variables would override the member's own connections and configuration.
-_OVERRIDES = ("PATRONI_", "ETCD_", "PGPASS", "PGHOSTADDR", "PGOPTIONS", "PGSERVICE", "PGTARGET")
+_OVERRIDES = ("PATRONI_", "PGPASS", "PGHOSTADDR", "PGOPTIONS", "PGSERVICE", "PGTARGET")
 _MIN_SECRET_BYTES = 16
 
 

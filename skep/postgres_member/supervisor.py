@@ -120,7 +120,8 @@ class MemberSupervisor:
             self._etcd_failures = 0
             slots = self._join(running[0])
         command = etcd.make_command(self._config, self._monitor.volumes.group, slots)
-        with _run_process(command, stop_timeout_s=5) as etcd_process:
+        # etcd obeys many variables, such as HTTPS_PROXY, that are meant for other programs.
+        with _run_process(command, {"PATH": os.environ["PATH"]}, stop_timeout_s=5) as etcd_process:
             if not self._wait_for_vote(etcd_process):
                 return
             if action is StartAction.SEED:
@@ -208,9 +209,9 @@ class MemberSupervisor:
         self._monitor.set_running(is_running=True)
         self._last_message = ""
         try:
-            with _run_process(
-                [sys.executable, "-B", "-m", "patroni", str(path)], _PATRONI_STOP_S
-            ) as patroni:
+            # Patroni hands its variables on to PostgreSQL, whose extensions and commands need them.
+            command = [sys.executable, "-B", "-m", "patroni", str(path)]
+            with _run_process(command, os.environ, _PATRONI_STOP_S) as patroni:
                 log(f"stopping: {self._watch({'etcd': etcd_process, 'Patroni': patroni})}")
                 if not self._monitor.report().is_disk_writable:
                     patroni.kill()  # a clean shutdown would wait for the disk
@@ -250,9 +251,9 @@ def _find_own_address(config: MemberConfig) -> str:
 
 @contextmanager
 def _run_process(
-    command: Sequence[str], stop_timeout_s: float
+    command: Sequence[str], environment: Mapping[str, str], stop_timeout_s: float
 ) -> Iterator[subprocess.Popen[bytes]]:
-    process = subprocess.Popen(command, start_new_session=True)
+    process = subprocess.Popen(command, env=environment, start_new_session=True)
     try:
         yield process
     finally:

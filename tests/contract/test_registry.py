@@ -66,6 +66,7 @@ async def test_unchanged_tag_is_resolved_without_pull_quota(client, server):
     server.has_quota = False
 
     assert (await client.resolve(image(server), ANN)).document == MANIFEST
+    server.has_quota = True
     with pytest.raises(RegistryRefused, match="unauthorized"):
         await client.resolve(image(server), None)
 

@@ -40,6 +40,8 @@ class TokenRegistry:
         self.proxy_authorization = request.headers.get("Proxy-Authorization", "")
         if self.failures.get(request.path):
             return self.failures[request.path].pop(0)
+        if not self.has_quota and request.method == "GET" and "/manifests/" in request.path:
+            return web.json_response({"errors": [{"code": "TOOMANYREQUESTS"}]}, status=429)
         return await self._respond(request, authorization)
 
     async def _respond(self, request: web.Request, authorization: str) -> web.StreamResponse:
@@ -52,8 +54,6 @@ class TokenRegistry:
             realm = self.realm or f"http://{self.host}/token"
             challenge = f'Bearer realm="{realm}",service="test",scope="repository:x:pull"'
             return web.Response(status=401, headers={"WWW-Authenticate": challenge})
-        if not self.has_quota and request.method == "GET" and "/manifests/" in request.path:
-            return web.json_response({"errors": [{"code": "TOOMANYREQUESTS"}]}, status=429)
         content = self.responses.get(request.path_qs, self.responses.get(request.path))
         if isinstance(content, str):
             return web.Response(status=307, headers={"Location": content})

@@ -39,6 +39,7 @@ def shared_group():
         (group.laptop / "init.sh").write_text(_INIT)
         group.service["volumes"].append("./init.sh:/docker-entrypoint-initdb.d/init.sh:ro")
         group.service["environment"]["POSTGRES_USER"] = "clerk"
+        group.service["environment"] |= {"HTTPS_PROXY": "http://127.0.0.1:9", "ETCD_NAME": "other"}
         group.service["command"] += ["-c", "max_slot_wal_keep_size=32MB", "--wal-keep-size=48MB"]
         group.stack["networks"] = {"default": {"attachable": True}}
         group.deploy()
@@ -83,6 +84,13 @@ def test_each_member_has_the_users_options_files_and_init_scripts(group):
     for slot in group.wait_until_whole():
         assert group.query(slot, *(f"SHOW {name}" for name in names)) == ["120", "7MB", "3", "on"]
         assert "rejects connection" in group.exec(slot, "sh", "-c", "! psql -U banned clerk 2>&1")
+
+
+def test_variables_that_would_break_etcd_reach_only_postgresql(group):
+    copy = "COPY proxy FROM PROGRAM 'printenv HTTPS_PROXY'"
+    statements = ("CREATE TEMP TABLE proxy (url text)", copy, "TABLE proxy")
+
+    assert group.query(group.wait_until_whole()[0], *statements) == ["http://127.0.0.1:9"]
 
 
 def test_another_container_of_the_network_reaches_only_postgresql(group):
