@@ -49,6 +49,10 @@ class SessionContentStore:
             raise InvalidArgument(f"manifest verification failed for digest {digest}")
         return FetchedManifest("", digest, document)
 
+    async def resolve(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
+        """Implement `Registry.resolve`."""
+        return await self.manifest(reference, auth)
+
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
