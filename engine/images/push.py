@@ -147,7 +147,7 @@ async def _push_one(
         if index is not None:
             document, media_type = await push_index(env, target, index, progress)
         elif manifest_hook is None and (
-            attested := await _fetch_attested_index(env, target, image)
+            attested := await _fetch_attested_index(env, target, image, progress)
         ):
             document, media_type = attested
             for diff_id in image.diff_ids:
@@ -239,7 +239,7 @@ def _read_original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalMani
 
 
 async def _fetch_attested_index(
-    env: ImagesEnv, target: PushTarget, image: ImageRecord
+    env: ImagesEnv, target: PushTarget, image: ImageRecord, progress: ProgressOutput
 ) -> tuple[bytes, str] | None:
     """Fetch the remote tag's index if it lists only this image and its attestations.
 
@@ -254,7 +254,10 @@ async def _fetch_attested_index(
     try:
         fetched = await env.registry.manifest(target.reference, target.auth)
         index = parse_manifest(fetched.document)
-    except SkepError:
+    except (NotFound, InvalidArgument):
+        return None
+    except SkepError as error:
+        progress.report_message(f"Cannot look for attestations to keep: {error.message}")
         return None
     if prefix + fetched.digest not in repo_digests or not isinstance(index, ImageIndex):
         return None

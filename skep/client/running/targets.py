@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from http import HTTPStatus
 
 from msgspec import Struct
@@ -11,14 +10,20 @@ from msgspec.structs import replace
 from skep.api.errors import Conflict, NotFound
 from skep.api.reasons.errors import ErrorReason
 from skep.api.types.replication import MemberRole
+from skep.api.types.swarm import SwarmInfo
 from skep.api.types.tasks import Task, TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
-from skep.client.connection.objects import list_objects
+from skep.client.connection.objects import fetch_if_allowed, list_objects
+from skep.client.output.terminal import print_warning
 
 TARGET_HELP = "a service, a task (web.2, or its id) or a container; service/NAME names a service"
 
 SERVICE_PREFIXES = ("service/", "svc/")
 _SHORT_ID_LENGTH = 12
+
+
+class _Info(Struct):
+    Swarm: SwarmInfo = SwarmInfo()
 
 
 class _State(Struct):
@@ -78,13 +83,27 @@ def _find_container(api: ApiClient, target: str) -> Container:
             raise NotFound(f"{error.message}; {service_error.message}") from service_error
         return _inspect_task(api, task)
     if container.name != target and len(target) < _SHORT_ID_LENGTH and "." not in target:
-        # The service `db` comes before a container whose id happens to start with these letters.
-        service_task = None
-        with suppress(ErrorResponse):
-            service_task = _choose_task(api, target)
-        if service_task is not None:
-            return _inspect_task(api, service_task)
+        return _prefer_service(api, target, container)
     return container
+
+
+def _prefer_service(api: ApiClient, name: str, container: Container) -> Container:
+    """Return a task of the service `name`, or else the container whose id starts with `name`."""
+    try:
+        task = _choose_task(api, name)
+    except ErrorResponse as error:
+        if error.http_status != HTTPStatus.NOT_FOUND and _has_managers(api):
+            print_warning(
+                f"using the container {container.name}, whose id starts with {name}; "
+                f"cannot look for a service of that name: {error.message}"
+            )
+        return container
+    return _inspect_task(api, task)
+
+
+def _has_managers(api: ApiClient) -> bool:
+    info = fetch_if_allowed(api, "/info", _Info)
+    return info is None or bool(info.Swarm.NodeID)
 
 
 def _choose_task(api: ApiClient, service: str) -> Task:

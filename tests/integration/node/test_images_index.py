@@ -6,6 +6,7 @@ import json
 import os
 import urllib.request
 from collections.abc import AsyncIterator
+from copy import copy
 from pathlib import Path
 from typing import Any
 
@@ -16,12 +17,13 @@ import pytest_asyncio
 from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
 from engine.images.list import list_images
+from engine.images.progress import NO_PROGRESS
 from engine.images.push import push
 from engine.images.release import restore
 from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.tag import tag
-from skep.api.errors import Conflict, NotFound
+from skep.api.errors import Conflict, Internal, NotFound
 from skep.registry.core.manifest import (
     ACCEPTED_MANIFESTS,
     OCI_INDEX,
@@ -200,6 +202,25 @@ async def test_push_uploads_the_whole_index(images: ImageStoreHarness) -> None:
             assert fetch_manifest(registry.host, manifest["digest"])["layers"]
         assert "layers" in fetch_manifest(registry.host, "one")
         assert index == images.env.store.find_index(f"{registry.host}/x@{pushed.digest}")
+
+
+async def test_push_reports_a_tag_that_it_cannot_read(images, monkeypatch) -> None:
+    """A registry limits the downloads of manifests, but not their uploads."""
+
+    async def refuse(*_):
+        raise Internal("too many requests")
+
+    messages = []
+    progress = copy(NO_PROGRESS)
+    progress.report_message = messages.append
+    with run_registry() as registry:
+        await tag(images.env, "x", f"{registry.host}/x", "one")
+        await push(images.env, f"{registry.host}/x", "one", ARM64, None)
+        monkeypatch.setattr(images.env.registry, "manifest", refuse)
+
+        await push(images.env, f"{registry.host}/x", "one", ARM64, None, progress)
+
+    assert "Cannot look for attestations to keep: too many requests" in messages
 
 
 def fetch_manifest(host: str, reference: str) -> dict[str, Any]:

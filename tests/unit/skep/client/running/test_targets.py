@@ -30,6 +30,26 @@ def test_service_comes_before_a_prefix_of_a_containers_id(
     assert find_running_container(connect(parser.parse_args([])), "db").name == expected
 
 
+@pytest.mark.parametrize(("node_id", "is_warned"), [("n1", True), ("", False)])
+def test_prefix_of_an_id_gets_a_warning_if_the_managers_cannot_be_asked(
+    node_id, is_warned, scripted_daemon, capsys
+) -> None:
+    def respond_unavailable(handler) -> None:
+        handler.send_response_only(503)
+        handler.end_headers()
+        handler.wfile.write(b'{"message": "no leader"}')
+
+    scripted_daemon.responses = {
+        "/containers/db/json": {"Id": "db12", "Name": "/other", "State": {"Running": True}},
+        "/tasks": respond_unavailable,
+        "/info": {"Swarm": {"NodeID": node_id}},
+    }
+    add_connection_flags(parser := argparse.ArgumentParser())
+
+    assert find_running_container(connect(parser.parse_args([])), "db").name == "other"
+    assert ("using the container other" in capsys.readouterr().err) == is_warned
+
+
 def test_service_of_another_scope_is_only_not_found(scripted_daemon, capsys) -> None:
     def respond_with_hint(handler) -> None:
         hint = "No such container: db: it is a service, so name one of its tasks, as in db.1"
