@@ -22,6 +22,7 @@ from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve_service
 from skep.api.types.node_volumes import VolumeStorage
@@ -56,6 +57,7 @@ def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount
     consumer = get_service_consumer(view, service)
     claims = [] if consumer is None else list_consumer_claims(view, consumer.in_slot(slot))
     claim = next((claim for claim in claims if mount.name in claim.sources), None)
+    unready = list_unready_claims(view, get_owner(service))
     storage_types = {copy.storage for copy in copies} or {mount.storage}
     if claim is not None:
         placement = VolumePlacement.HOME
@@ -74,4 +76,5 @@ def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount
         Home="" if claim is None else get_hostname(view, claim),
         Nodes=[get_node_name(view, copy.node_id) for copy in copies[:_MAX_NODES]],
         NodeCount=len(copies),
+        IsUnfilled=any(c.is_unfilled and c.source == mount.name for c in unready),
     )

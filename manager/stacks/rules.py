@@ -25,9 +25,9 @@ from manager.upgrades.core.features import (
 from skep.api.behavior_changes import v0_4, v0_5, v0_6
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.labels.table.services import BUILT_FILES
+from skep.api.labels.table.services import BUILT_FILES, BUILT_WITH
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.stacks import StackDefaults, StackProject
 from skep.api.types.tasks import TaskStatus
 
 
@@ -70,6 +70,10 @@ class StackRules:
     # Plans
     has_careful_plans = _by_defaults(v0_4.CAREFUL_PLANS)
     stops_at_hazards = _by_defaults(v0_5.BLOCKING_HAZARDS)
+    requires_declared_cleaning = _by_defaults(v0_6.DECLARED_CLEANING)
+    stops_other_builds = _by_defaults(v0_6.PROMOTED_BUILD_SETTINGS)
+    stops_other_projects = _by_defaults(v0_6.FOREIGN_PROJECTS)
+    counts_unchanged_commits = _by_defaults(v0_6.UNCHANGED_COMMITS)
     refuses_plans_during_deploys = _by_defaults_or_level(v0_4.PLANS_DURING_DEPLOYS)
 
     # Steps
@@ -112,6 +116,8 @@ class StackRules:
     stores_former_credentials = _by_schema(FIELDS[StackRevision]["former_credentials"])
     stores_readiness = _by_schema(FIELDS[TaskStatus]["Readiness"])
     stores_build_records = _by_schema(get_schema(BUILT_FILES))
+    stores_build_settings = _by_schema(get_schema(BUILT_WITH))
+    stores_origins = _by_schema(FIELDS[StackProject]["Origin"])
 
     def require(self, feature: Feature) -> None:
         """Check that all managers have a feature. Errors: FeatureUnavailable."""

@@ -1,9 +1,10 @@
-"""Find a Git checkout's commit and whether it is dirty, even if Git is not installed."""
+"""Describe a Git checkout. Its commit, and whether it is dirty, are found even without Git."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import posixpath
 import re
 import stat
 import struct
@@ -12,12 +13,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from skep.api.types.stacks import DIRTY_SUFFIX, CommitOrder
+from skep.api.types.stacks import DIRTY_SUFFIX, CommitOrder, ProjectOrigin
 from skep.process.times import SECOND_NS
 from skep.process.version import find_git_dir, read_head
 
 _TIMEOUT_S: Final = 10
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
+# The host is left out, since it may be an alias of ssh's, or follow a password.
+_REMOTE_URL: Final = re.compile(r"(?:\w+://[^/]*|[^/:]+:)/*([^?#@]+?)(?:\.git)?/*")
 _INDEX_HEADER: Final = struct.Struct(">4sII")
 # Unpacks an entry's mtime (seconds and nanoseconds), mode, size, digest and flags.
 _INDEX_ENTRY: Final = struct.Struct(">8xII8xI8xI20sH")
@@ -42,6 +45,25 @@ def describe_checkout(directory: Path) -> str:
                 is_clean = _matches_index(root, git_dir) if changes is None else not changes
                 return commit if is_clean else commit + DIRTY_SUFFIX
     return ""
+
+
+def describe_origin(directory: Path) -> ProjectOrigin:
+    """Return a project's folder, and what identifies the repository that contains it."""
+    directory = Path(os.path.realpath(directory))
+    folder = os.fsencode(posixpath.join("/", directory.as_posix())).decode(errors="replace")
+    root = next((p for p in (directory, *directory.parents) if os.path.exists(p / ".git")), None)
+    if root is None:
+        return ProjectOrigin(Folders=(folder,))
+    is_complete = _run_git(root, "rev-parse", "--is-shallow-repository") == "false"
+    first = is_complete and _run_git(root, "rev-list", "--first-parent", "--max-parents=0", "HEAD")
+    remotes = _run_git(root, "config", "--get-regexp", r"^remote\..*\.url$") or ""
+    urls = (_REMOTE_URL.fullmatch(line.partition(" ")[2]) for line in remotes.splitlines())
+    inner = os.fsencode(directory.relative_to(root).as_posix()).decode(errors="replace")
+    return ProjectOrigin(
+        Commits=(first,) if first else (),
+        Remotes=tuple(url[1].lower() for url in urls if url),
+        Folders=(folder, inner),
+    )
 
 
 def compare_commits(directory: Path, commit: str, other: str) -> CommitOrder | None:

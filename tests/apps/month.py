@@ -203,7 +203,8 @@ def preview(month):
     site = month.cluster.add_site(f"pr-1.{month.user.site.host}")
     visitor, copied = User(month.application, site, "preview"), list(month.user.records)
     month.project.declare_previews(month.user.site.host)
-    month.change(f"DOMAIN={site.host} skep deploy --env pr-1 --data-from production", _NOT_COPIED)
+    flags = "--env pr-1 --data-from production --clean-with none"
+    month.change(f"DOMAIN={site.host} skep deploy {flags}", _NOT_COPIED)
     _wait_for_certificate(site)
     month.require_records([copied[0], *copied[-20:]], site)
     if error := visitor.find_write_error(site):

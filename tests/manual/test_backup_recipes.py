@@ -216,7 +216,9 @@ def test_data_copy_has_the_rows_and_its_own_password(swarm, name):
     (shell.home(manager) / "other.txt").write_text("other")
     text = yaml.safe_dump(compose | {"secrets": {"db_password": {"file": "other.txt"}}})
 
-    deploy(manager, f"--data-from {source} {copy}", text.replace(PASSWORD, "other"))
+    deploy(
+        manager, f"--data-from {source} --clean-with none {copy}", text.replace(PASSWORD, "other")
+    )
 
     assert run_client(manager, copy, client.replace(PASSWORD, "other"), read) == "kept"
     manager.docker("stack", "rm", source, copy)
@@ -237,7 +239,7 @@ def test_cancelled_dumps_do_not_crash_postgres(swarm):
     blocked = "SELECT count(*) FROM pg_locks WHERE NOT granted"
     commands = {
         "skep volume backup -d busy_rows": "skep volume cancel busy_rows",
-        "skep stack deploy -d -c compose.yaml --data-from busy idle": "skep stack rollback idle",
+        "skep stack deploy -d --data-from busy --clean-with none idle": "skep stack rollback idle",
     }
 
     for count, (start, cancel) in enumerate(commands.items(), 1):
@@ -258,7 +260,8 @@ def test_uncleaned_copy_is_named_after_its_failed_deploy(swarm):
     job = {"image": db["image"], "command": "false", "x-skep": {"cleans-data": True}}
     deploy(manager, "raw", yaml.safe_dump(compose | {"services": {"db": db, "clean": job}}))
 
-    shell.run(manager, "skep stack deploy -c compose.yaml --data-from raw dirty", exit_code=1)
+    command = "skep stack deploy -c compose.yaml --data-from raw --clean-with clean dirty"
+    shell.run(manager, command, exit_code=1)
 
     assert "uncleaned" in shell.run(manager, "skep volume ls --filter name=dirty_rows")
     assert "`skep volume rm dirty_rows` deletes it" in shell.run(manager, "skep stack rm dirty raw")

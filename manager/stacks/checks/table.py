@@ -85,7 +85,9 @@ CHECKS: Final = (
     _Check(addresses.check_host_names, _DEPLOY, _When.CHANGED),
     _Check(backups.check_deployed_schedules, _DEPLOY, _When.CHANGED),
     _Check(backups.check_restored_schedules, _UNDO, _When.ALWAYS),
+    _Check(checkout.check_project, _DEPLOY, _When.CHANGED),
     _Check(checkout.check_commit, _DEPLOY, _When.CHANGED),
+    _Check(checkout.check_promoted_builds, _DEPLOY, _When.CHANGED),
     _Check(jobs.check_reruns, _UNDO, _When.ALWAYS),
 )
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from msgspec import json
 from msgspec.structs import replace
 
 from manager.scheduler.core.constraint import is_met, parse_constraints
@@ -29,6 +30,7 @@ from skep.api.types.stack_builds import (
     BuildConsumer,
     BuildPlanRequest,
     BuildQuery,
+    BuiltSettings,
     DeployedBuild,
     PlannedBuild,
     format_built_from,
@@ -43,6 +45,8 @@ _MAX_SERVICES: Final = 200
 _MAX_PLATFORMS: Final = 32
 _SOURCE_DIGITS: Final = 32
 _KEY_DIGITS: Final = 8
+_SETTING_DIGITS: Final = 12
+_MAX_SETTINGS: Final = 20_000
 _BUILDER_WIRE_VERSION: Final = 3  # release 0.4.0
 _BASES_WIRE_VERSION: Final = 4  # release 0.5.0
 _ARM_PLATFORMS: Final = {"armv6l": "arm/v6", "armv7l": "arm/v7"}
@@ -56,6 +60,8 @@ def plan_builds(
         raise InvalidArgument(f"a deploy builds for at most {_MAX_SERVICES} services")
     if any(len(query.Platforms) > _MAX_PLATFORMS for query in request.Builds):
         raise InvalidArgument(f"a build has at most {_MAX_PLATFORMS} platforms")
+    if sum(len(query.Settings) for query in request.Builds) > _MAX_SETTINGS:
+        raise InvalidArgument(f"a deploy's builds have at most {_MAX_SETTINGS} settings")
     for number, query in enumerate(request.Builds):
         if len(query.Bases) > number or not all(0 <= base < number for base in query.Bases):
             raise InvalidArgument("the bases of a build must precede it")
@@ -129,7 +135,7 @@ def _plan_build(
     is_available: ImageCheck,
 ) -> PlannedBuild:
     source = _compute_source(view, stack, query.Inputs)
-    services = list_services(view, stack)
+    services, rules = list_services(view, stack), read_rules(view, stack)
     platforms: set[str] = set()
     deployed, problem = {}, ""
     for consumer in query.Services:
@@ -154,7 +160,8 @@ def _plan_build(
         Problem=problem,
         Deployed=deployed,
         HasBases=bool(query.Bases),
-        AcceptsRecords=read_rules(view, stack).stores_build_records,
+        AcceptsRecords=rules.stores_build_records,
+        Settings=_format_settings(view, query.Settings) if rules.stores_build_settings else "",
     )
 
 
@@ -163,10 +170,23 @@ def _compute_source(view: View, stack: str, inputs: str) -> str:
 
     Its first digits depend only on the key.
     """
+    digest = _sign(view, f"build\0{stack}\0{inputs}")
+    return (_sign(view, "build key")[:_KEY_DIGITS] + digest)[:_SOURCE_DIGITS]
+
+
+def _format_settings(view: View, settings: Mapping[str, str]) -> str:
+    """Return the value of `skep.built-with`, which is keyed too, but equal in all stacks."""
+    digests = {
+        name: _sign(view, f"setting\0{name}\0{digest}")[:_SETTING_DIGITS]
+        for name, digest in sorted(settings.items())
+    }
+    record = BuiltSettings(_sign(view, "build key")[:_KEY_DIGITS], digests)
+    return json.encode(record).decode() if digests else ""
+
+
+def _sign(view: View, text: str) -> str:
     key = "".join(cluster.root.key or cluster.root.manager_token for cluster in view.clusters)
-    key_id = hmac.new(key.encode(), b"build key", "sha256").hexdigest()[:_KEY_DIGITS]
-    digest = hmac.new(key.encode(), f"build\0{stack}\0{inputs}".encode(), "sha256").hexdigest()
-    return (key_id + digest)[:_SOURCE_DIGITS]
+    return hmac.new(key.encode(), text.encode(), "sha256").hexdigest()
 
 
 def _find_deployed(

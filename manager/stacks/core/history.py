@@ -25,6 +25,7 @@ from skep.api.types.stacks import (
     DIRTY_SUFFIX,
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,
+    CommitOrder,
     DeployState,
     FieldChange,
     StackChange,
@@ -49,6 +50,7 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
     return StackSettings(
         Defaults=get_defaults(view, stack),
         DeployedCommit=next(reversed(list_deployed_commits(view, stack)), ""),
+        LatestCommit=next(reversed(list_known_commits(view, stack)), ""),
         IsNew=latest is None and not list_services(view, stack),
         Project=(latest and latest.project) or StackProject(),
         Environment=None if latest is None else latest.environment,
@@ -59,6 +61,30 @@ def list_deployed_commits(view: View | Transaction, stack: str) -> list[str]:
     """Return the commits of a stack's deployed revisions, oldest first."""
     deployed = (r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED)
     return [r.commit.removesuffix(DIRTY_SUFFIX) for r in deployed if r.commit]
+
+
+def list_known_commits(view: View | Transaction, stack: str) -> list[str]:
+    """As `list_deployed_commits`, but with the commits whose deploys have changed nothing."""
+    commits = []
+    for revision in (r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED):
+        is_listed = revision.commit in ("", *revision.image_commits)
+        commits += (
+            revision.image_commits if is_listed else [revision.commit, *revision.image_commits]
+        )
+    return [commit.removesuffix(DIRTY_SUFFIX) for commit in commits]
+
+
+def is_behind(request: StackDeployRequest, commits: Sequence[str]) -> bool:
+    """Return whether a request's commit is older than the last of some deployed commits.
+
+    Their order decides if Git could not compare, as in a clone that has not fetched the last.
+    """
+    commit = (request.Commit or request.CheckoutCommit).removesuffix(DIRTY_SUFFIX)
+    if not commit or not commits or commit == commits[-1]:
+        return False
+    order = request.CommitOrders.get(commits[-1])
+    is_earlier = commit in commits[: commits.index(commits[-1])]
+    return order == CommitOrder.BEHIND or (is_earlier and order != CommitOrder.AHEAD)
 
 
 def find_matching_revision(
@@ -186,7 +212,7 @@ def record_notes(
     if message or commit:
         read_rules(tx, stack).require(REVISION_NOTES)
     if isinstance(request, StackDeployRequest) and not (request.KeepsImages or response.IsAborted):
-        _record_image_commit(tx, stack, commit or request.CheckoutCommit)
+        _record_image_commit(tx, stack, request)
     if response.IsUnchanged or response.IsAborted:
         warnings = [_MESSAGE_IGNORED_WARNING] if message else []
         return replace(response, Warnings=[*response.Warnings, *warnings])
@@ -203,13 +229,17 @@ def record_notes(
     return response
 
 
-def _record_image_commit(tx: Transaction, stack: str, commit: str) -> None:
+def _record_image_commit(tx: Transaction, stack: str, request: StackDeployRequest) -> None:
     """Note that the newest revision has a commit's images, even if its deploy changed nothing."""
-    latest = find_latest(tx, stack)
-    can_store = read_rules(tx, stack).stores_image_commits
-    if can_store and latest and commit not in ("", *latest.image_commits):
-        commits = [*latest.image_commits, commit][-_MAX_IMAGE_COMMITS:]
-        tx.stack_revisions.update(replace(latest, image_commits=commits))
+    latest, commit = find_latest(tx, stack), request.Commit or request.CheckoutCommit
+    if not (commit and latest and read_rules(tx, stack).stores_image_commits):
+        return
+    commits = [other for other in latest.image_commits if other != commit]
+    # The newest commit stays the last, even after a late job.
+    is_late = is_behind(request, [c.removesuffix(DIRTY_SUFFIX) for c in latest.image_commits])
+    commits.insert(len(commits) - is_late, commit)
+    if commits != latest.image_commits:
+        tx.stack_revisions.update(replace(latest, image_commits=commits[-_MAX_IMAGE_COMMITS:]))
 
 
 def get_deployed_number(view: View | Transaction, stack: str) -> int:

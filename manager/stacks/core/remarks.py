@@ -79,6 +79,10 @@ class Remark(Struct, frozen=True):
         """Return the hazard with a name, as `Hazard.as_blocking` does."""
         return Remark.from_hazard(_to_hazard(self).as_blocking(*facts, stack=stack))
 
+    def as_gated(self, blocks: bool, *facts: object) -> Remark:
+        """Return the hazard as a blocking one, or for older defaults as it is."""
+        return self.as_blocking(*facts) if blocks else self
+
     def as_advice(self) -> Remark:
         """Return the remark in a form that does not block."""
         return replace(self, level=RemarkLevel.HAZARD, name="") if self.name else self

@@ -22,6 +22,7 @@ from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import list_hazard_task_ids
 from manager.stacks.core.history import get_settings
 from manager.stacks.core.hotfix import find_replaced, with_rotated_baseline
+from manager.stacks.core.origins import find_origin, merge_origins
 from manager.stacks.core.remarks import Remark, RemarkLevel, list_errors
 from manager.stacks.images import StackImages
 from manager.stacks.plan.order import Order, divide_into_steps
@@ -70,7 +71,7 @@ def make_plan(tx: Transaction, inputs: DeployInputs, dry_run: Plan | None = None
     with tx.savepoint():
         # Write. The admission of services finds most errors, so a plan makes the real writes.
         written_request = apply_spec(changeset, inputs.images.pin_request(request))
-        data = plan_data_copies(changeset, request.DataFrom)
+        data = plan_data_copies(changeset, request.DataFrom, request.CleanWith)
         inputs.images.record(changeset)
 
         # Compare
@@ -151,13 +152,17 @@ def _choose_project(changeset: Changeset, request: StackDeployRequest) -> StackP
         return None
     if request.Project is not None:
         check_project(request.Project)
-    elif (latest := find_latest(changeset.tx, changeset.stack)) and latest.project is not None:
+        origin = find_origin(changeset.tx, changeset.stack)
+        if request.Project.Origin is not None and changeset.rules.stores_origins:
+            origin = merge_origins(origin, request.Project.Origin)
+        return replace(request.Project, Origin=origin)
+    if (latest := find_latest(changeset.tx, changeset.stack)) and latest.project is not None:
         warning = (
             f"stack {changeset.stack} was deployed by a newer `skep`. This client may give its "
             "services other folders and files, and shows no hazards: upgrade it"
         )
         changeset.remarks.append(Remark.warning("", warning))
-    return request.Project
+    return None
 
 
 def _hide_unreadable(comparison: Comparison, rights: Rights | Unrestricted) -> Comparison:

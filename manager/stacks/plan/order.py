@@ -248,6 +248,9 @@ def _filter_request(
         UnresolvedTags={},
         Notes=[],
         ShowsNotes=False,
+        Project=None,
+        CleanWith=None,
+        BuildDifferences={},
     )
 
 

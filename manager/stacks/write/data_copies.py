@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.data.stack_copies.core.plan import VolumeCopy, merge_copies, plan_copy
+from manager.data.stack_copies.core.plan import VolumeCopy, is_plain_volume, merge_copies, plan_copy
 from manager.data.stack_copies.core.volumes import StackVolume, find_match, map_volumes
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import predates_claim_release
@@ -82,8 +82,23 @@ def admit_data_source(
     )
 
 
-def plan_data_copies(changeset: Changeset, source: str) -> DataPlan:
-    """Plan the copies from a stack, if any, and the cleaning. Call it after the stack's writes."""
+def plan_data_copies(changeset: Changeset, source: str, jobs: Sequence[str] | None) -> DataPlan:
+    """Plan the copies from a stack, if any, and the cleaning. Call it after the stack's writes.
+
+    jobs:  the request's `CleanWith`.
+    """
+    tx, stack = changeset.tx, changeset.stack
+    plan = _plan_data(changeset, source, jobs)
+    has_copy = plan.cleaning is None and any(c.data_copy for c in tx.claims.by(owner=stack))
+    for service in filter(None, map(tx.services.get, changeset.created_ids if has_copy else ())):
+        if CLEANS_DATA.read(service.spec.Labels):
+            name = service.spec.Name
+            text = f"it does not clean the copy that the stack already has: `skep run {name}` does"
+            changeset.warn("service", name, [text])
+    return plan
+
+
+def _plan_data(changeset: Changeset, source: str, jobs: Sequence[str] | None) -> DataPlan:
     tx, stack = changeset.tx, changeset.stack
     if changeset.errors or not (source or list_unready_claims(tx, stack)):
         return DataPlan()
@@ -98,8 +113,27 @@ def plan_data_copies(changeset: Changeset, source: str) -> DataPlan:
             if not source and claim.source in volumes and claim.id not in tx.claims:
                 _warn_of_empty(changeset, claim.source, "this deploy has no --data-from")
         copies = _plan_volumes(changeset, source, specs, volumes) if source else []
+        if copies:
+            _check_declared_cleaning(changeset, source, specs, jobs)
         return DataPlan(copies, _plan_cleaning(changeset, specs, volumes), unfilled)
     return DataPlan()
+
+
+def _check_declared_cleaning(
+    changeset: Changeset, source: str, specs: Sequence[ServiceSpec], declared: Sequence[str] | None
+) -> None:
+    """Require that a copy names its cleaning jobs, or that it needs none. Errors: Conflict."""
+    jobs = {spec.Name for spec in specs if CLEANS_DATA.read(spec.Labels)}
+    if missing := sorted({*(declared or ())} - jobs):
+        raise Conflict(f"it has no job {missing[0]} with the label {CLEANS_DATA}")
+    if declared is None:
+        text = (
+            f"its copy of {source}'s data does not name a cleaning job: add `--clean-with JOB`, or "
+            "`clean-with` to the environment. Write `none` if it may serve that data as it is"
+        )
+        if changeset.rules.requires_declared_cleaning:
+            raise Conflict(text)
+        changeset.warn("stack", changeset.stack, [text])
 
 
 def _plan_volumes(
@@ -121,7 +155,11 @@ def _plan_volumes(
     needs_cleaning = any(CLEANS_DATA.read(spec.Labels) for spec in specs)
     for name, volume in new.items():
         with changeset.attempt("volume", name):
-            if (match := find_match(volume, sources)) and _has_data(tx, match):
+            match = find_match(volume, sources)
+            if not all(is_plain_volume(tx, one) for one in (volume, match) if one):
+                text = "it gets no copy, since it or its source has a driver or options"
+                changeset.warn("volume", name, [text])
+            elif match and _has_data(tx, match):
                 planned.append(plan_copy(tx, volume, match, volumes))
                 record = DataCopy(volume=match.name, needs_cleaning=needs_cleaning)
                 _add_copy(changeset, volume, planned[-1], record)

@@ -29,7 +29,7 @@ from manager.state.objects.task import Task, TaskReload
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from skep.api.types.access import AccessScope, Quota
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.stacks import StackDeployRequest, StackProject
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.volume_steps import Snapshot
 from skep.api.wire_version import Additions, compute_min_version
@@ -92,7 +92,10 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "SealedSecrets": 5,
         "Environment": 5,
         "DataFrom": 5,
+        "CleanWith": 6,
+        "BuildDifferences": 6,
     },
+    StackProject: {"Origin": 6},
     DeployStep: {"copies": 5, "cleaning": 5},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {

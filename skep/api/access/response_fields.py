@@ -375,11 +375,12 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.stack_builds": {
         "DeployedBuild": classify("Digest Label Records"),
-        "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),
+        "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed Settings"),
     },
     "skep.api.types.stacks": {
         "FailingService": classify("Name", Message=MESSAGE),
-        "StackSettings": classify("DeployedCommit"),
+        "StackSettings": classify("DeployedCommit LatestCommit"),
+        "ProjectOrigin": classify("Commits Remotes Folders"),
         "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),

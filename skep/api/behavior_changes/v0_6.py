@@ -31,6 +31,38 @@ RUNNING_TASKS_IN_PS: Final = _stack_default(
     "lists stopped tasks only with `--all`, a filter or a service's name; it has all published "
     "ports, and during a rollout the column `SIDE`",
 )
+OUTSIDE_SETTINGS: Final = _stack_default(
+    "an environment that inherits a driver's option, a foreign label, a node's path or another "
+    "setting that names something outside its stack",
+    "is deployed, with a warning",
+    "is refused",
+)
+DECLARED_CLEANING: Final = _stack_default(
+    "a data copy without `--clean-with` or `clean-with`",
+    "is made, with a warning",
+    "is refused",
+)
+PROMOTED_BUILD_SETTINGS: Final = _stack_default(
+    "a promotion of an image that was built with other or unknown settings",
+    "has a warning",
+    "has a blocking hazard",
+)
+FOREIGN_PROJECTS: Final = _stack_default(
+    "a deploy to a stack that another project has deployed",
+    "has a warning",
+    "has a blocking hazard",
+)
+UNCHANGED_COMMITS: Final = _stack_default(
+    "a deploy of a commit that is older than one whose deploy has changed nothing",
+    "has a warning",
+    "has a blocking hazard",
+)
+UNCLEANED_COPIES: Final = _gated(
+    "`skep status`, while a data copy stays uncleaned after its deploy",
+    "does not report it",
+    "warns of `uncleaned-copy`, and so exits with 1 under `--strict`",
+    affects=no_object,
+)
 DRAIN_IN_OUTAGE: Final = _gated(
     "an open request of a task whose replacement waits for it, while no other task of its service "
     "runs, without `skep.http.drain`",

@@ -28,6 +28,7 @@ class ServiceVolume(Struct, frozen=True, kw_only=True):
     Placement:  a `VolumePlacement`.
     Home:       the name of the node that it is pinned to; "" if it is not pinned, or not yet.
     Nodes:      the first few of the `NodeCount` nodes that have a copy, most recently used first.
+    IsUnfilled: a data copy has yet to create it, and leaves nothing if the service is removed.
     """
 
     Name: str
@@ -37,6 +38,7 @@ class ServiceVolume(Struct, frozen=True, kw_only=True):
     Home: str
     Nodes: list[str]
     NodeCount: int
+    IsUnfilled: bool = False
 
 
 class ServiceVolumes(Struct, frozen=True, kw_only=True):

@@ -49,6 +49,7 @@ class BuildQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A build to plan.
 
     Inputs:     a digest of its files and options.
+    Settings:   a digest of each option, by its key in the compose file.
     Platforms:  the platforms that the compose file allows; empty for all.
     Bases:      the positions of the earlier builds whose images this build uses.
     NodeIDs:    the nodes that have its base image, if no registry does.
@@ -56,6 +57,7 @@ class BuildQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Inputs: str
     Services: list[BuildConsumer]
+    Settings: dict[str, str] = field(default_factory=dict)
     Platforms: list[str] = field(default_factory=list)
     Bases: list[int] = field(default_factory=list)
     NodeIDs: Annotated[list[str], Meta(max_length=MAX_LISTED_HOLDERS)] = field(default_factory=list)
@@ -95,6 +97,7 @@ class PlannedBuild(Struct, frozen=True, kw_only=True):
     Deployed:  the images of earlier builds, by service.
     HasBases:  the node also builds the query's bases. A leader before 0.5.0 never sets it.
     AcceptsRecords:  all managers know the labels of `DeployedBuild.Records`.
+    Settings:  the value of `skep.built-with`; "" unless all managers know that label.
     """
 
     Source: str
@@ -105,6 +108,24 @@ class PlannedBuild(Struct, frozen=True, kw_only=True):
     Deployed: dict[str, DeployedBuild] = field(default_factory=dict)
     HasBases: bool = False
     AcceptsRecords: bool = False
+    Settings: str = ""
+
+
+class BuiltSettings(Struct, frozen=True, array_like=True):
+    """The value of `skep.built-with`. The digests are under the cluster's key with this id."""
+
+    KeyID: str
+    Digests: dict[str, str]
+
+
+def list_differing_settings(built: str, wanted: str) -> list[str] | None:
+    """Return the settings in which two values of `skep.built-with` differ; None if unknown."""
+    try:
+        first, second = (json.decode(label, type=BuiltSettings) for label in (built, wanted))
+    except DecodeError:
+        return None
+    different = first.Digests.items() ^ second.Digests.items()
+    return sorted({name for name, _ in different}) if first.KeyID == second.KeyID else None
 
 
 def format_built_from(source: str, image_digest: str) -> str:

@@ -42,8 +42,23 @@ ABORTED_BY = "aborted by "
 MAX_PROJECT_BYTES = 64 << 10
 
 
+class ProjectOrigin(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The place of a project's files, by which managers tell two projects apart.
+
+    Commits: the first commit of its Git repository; empty in a shallow clone.
+    Remotes: the paths of that repository's remotes, such as `acme/shop`.
+    Folders: its folder on the client, and within the repository.
+    IsNamedAfterFolder: nothing but the folder's name has selected the stack.
+    """
+
+    Commits: tuple[str, ...] = ()
+    Remotes: tuple[str, ...] = ()
+    Folders: tuple[str, ...] = ()
+    IsNamedAfterFolder: bool = False
+
+
 class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The settings chosen when a stack's files were first loaded. Managers only store them.
+    """The settings chosen when a stack's files were first loaded, and the files' origin.
 
     Dialect: `compose` or `stack`, to read the files as `docker compose` or `docker stack` does.
     Directory: the directory on the nodes against which relative bind mount sources are resolved.
@@ -53,6 +68,7 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Dialect: str = ""
     Directory: str = ""
     Folders: tuple[str, ...] = ()
+    Origin: ProjectOrigin | None = None
 
 
 class StackDefaults(StrEnum):
@@ -134,6 +150,9 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     SealedSecrets: the files that supply the data of some of Spec's secrets.
     Environment: the environment of the compose file that Spec describes.
     DataFrom: the stack whose data fills the new volumes, before their first use.
+    CleanWith: the jobs that must clean that data; empty if it needs none, and null if undeclared.
+    BuildDifferences: for a promotion, by service, the settings in which the file's build differs
+    from that of the image; empty if the image's settings are unknown.
     """
 
     Spec: StackSpec
@@ -160,14 +179,20 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     SealedSecrets: list[SealedSecret] = field(default_factory=list)
     Environment: StackEnvironment | None = None
     DataFrom: str = ""
+    CleanWith: list[str] | None = None
+    BuildDifferences: dict[str, list[str]] = field(default_factory=dict)
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
-    """The settings that a client needs to load a stack's files. The stack need not exist."""
+    """The settings that a client needs to load a stack's files. The stack need not exist.
+
+    LatestCommit: DeployedCommit, or a later commit whose deploy has changed nothing.
+    """
 
     Defaults: StackDefaults = StackDefaults.V0_3
     IsNew: bool = False
     DeployedCommit: str = ""
+    LatestCommit: str = ""
     Project: StackProject = field(default_factory=StackProject)
     Environment: StackEnvironment | None = None
 

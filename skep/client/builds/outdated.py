@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
-from skep.api.labels.table.services import BUILT_FILES, BUILT_ON
+from skep.api.labels.table.services import BUILT_FILES, BUILT_ON, BUILT_WITH
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import PlannedBuild
 from skep.client.builds.plan import (
@@ -50,6 +50,9 @@ def select_outdated(
                 records = group.list_records(plan, BUILT_FILES.read(deployed.Records))
                 if base := BUILT_ON.read(deployed.Records):
                     records[BUILT_ON.name] = base
+                # An image from before this record gets none, or its stack would seem changed.
+                if BUILT_WITH.is_set(deployed.Records) and plan.Settings:
+                    records[BUILT_WITH.name] = plan.Settings
                 pinned.append(pin_service(service, replace(deployed, Records=records)))
         build.reason = build.reason or inherited or explain_forced_build(source)
     needed = {group for group, build in builds.items() if build.services}

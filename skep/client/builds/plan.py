@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM
+from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM, BUILT_WITH
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.nodes import Platform
 from skep.api.types.services import ServiceSpec
@@ -166,6 +166,8 @@ class PendingBuild:
             known = self.plan.Deployed.get(service.Name, image).Records
             files = format_built_files(result.Files) if result else BUILT_FILES.read(known)
             records = self.group.list_records(self.plan, files)
+            if self.plan.Settings:
+                records[BUILT_WITH.name] = self.plan.Settings
             pinned.append(pin_service(service, replace(image, Records=records)))
         return pinned
 
@@ -237,6 +239,7 @@ def fetch_build_plans(
     queries = [
         BuildQuery(
             Inputs=digest,
+            Settings=dict(group.definition.digests),
             Bases=[*map(groups.index, group.built_bases)],
             NodeIDs=group.node_ids,
             Platforms=[*group.definition.platforms],

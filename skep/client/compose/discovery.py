@@ -39,6 +39,7 @@ class LoadRequest:
     builds_named_images: Callable[[], bool] = lambda: True
     selection: Selection | None = None
     is_preview: bool = False
+    cleaning_jobs: Sequence[str] = ()
 
     def describe_overlays(self) -> list[str]:
         """Return the environment's overlays, as messages name them."""

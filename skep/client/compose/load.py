@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import BinaryIO, Final, NamedTuple
 
 import msgspec
@@ -31,6 +31,7 @@ from skep.client.compose.core.builds import (
     take_build_secrets,
     take_builds,
 )
+from skep.client.compose.core.cleaning_jobs import activate_cleaning_jobs
 from skep.client.compose.core.docker_socket import place_socket_users
 from skep.client.compose.core.env_secrets import (
     SecretCommand,
@@ -81,6 +82,8 @@ class LoadedStack:
     builds: the build of each service that has one, by the service's full name.
     has_failover: a service was expanded into the members of a PostgreSQL group.
     sealed: the sealed files, which the managers open. Their secrets are empty.
+    cleaning_jobs: the full names of the jobs that `clean-with` names.
+    declares_name: the files or their variables have a name for the stack.
     """
 
     spec: StackSpec
@@ -94,6 +97,9 @@ class LoadedStack:
     has_failover: bool = False
     environment: StackEnvironment | None = None
     sealed: tuple[SealedSecret, ...] = ()
+    cleaning_jobs: tuple[str, ...] = ()
+    directory: PurePath = field(default_factory=PurePath)
+    declares_name: bool = False
 
 
 def load_stack(
@@ -110,6 +116,7 @@ def load_stack(
     builds_named_images: Callable[[], bool] = lambda: True,
     environment_name: str | None = None,
     ttl_ns: int | None = None,
+    cleaning_jobs: Sequence[str] = (),
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
@@ -118,10 +125,12 @@ def load_stack(
     builds_named_images: returns whether a service that has an `image` may be built.
     environment_name: required if the files declare environments. Its stack replaces `name`.
     ttl_ns: overrides the environment's time to live.
+    cleaning_jobs: the services that clean a data copy, which are deployed whatever their profiles.
     """
     cwd = cwd or get_working_directory(environment)
     files, may_build = files or Files(cwd, stdin), cache(builds_named_images)
     request = LoadRequest(paths, name, environment, env_files, profiles, files, may_build)
+    request = replace(request, cleaning_jobs=cleaning_jobs)
     request = with_environment(request, environment_name, Report(Dialect.COMPOSE))
     files.text_paths.clear()  # the plan names only the files that the spec comes from
     settings = fetch_settings(_find_name(request))
@@ -135,11 +144,17 @@ def _load_environment(
 ) -> LoadedStack:
     check_sources(selection, request.files)
     selected, stored = selection.sources.environment, settings.Environment
+    is_undeclared = bool(stored and stored.is_preview) and not selected.is_temporary
     ttl_ns = ttl_ns or selected.ttl_ns or (stored.TTL if stored else 0)
     loaded = _load_in_dialect(replace(request, is_preview=ttl_ns > 0), settings)
     variables = ((ENVIRONMENT_VARIABLE, selected.slug),)  # the shell's may name another
+    warning = selection.sources.location.describe(
+        f"has no `ttl`, but stack {selected.stack} is a preview and still expires with its data: "
+        "to make it permanent, remove it and deploy it again"
+    )
     return replace(
         loaded,
+        warnings=(*loaded.warnings, warning) if is_undeclared else loaded.warnings,
         environment=StackEnvironment(Name=selected.display_name, TTL=ttl_ns),
         commands={name: replace(c, variables=variables) for name, c in loaded.commands.items()},
     )
@@ -259,12 +274,14 @@ class _MergedFiles(NamedTuple):
     project: Project
     model: Section
     profiles: Sequence[str]
+    declares_name: bool
 
 
 def _merge_files(request: LoadRequest, report: Report) -> _MergedFiles:
     """Find and merge the compose files. The model still has the services of all profiles."""
     paths, scope = find_files_and_scope(request, report)
     name = choose_name(request, paths, scope, report)
+    has_variable = bool(scope.variables.get("COMPOSE_PROJECT_NAME"))
     if report.is_compose:
         scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
     project = Project(request.files, request.environment, report)
@@ -272,7 +289,9 @@ def _merge_files(request: LoadRequest, report: Report) -> _MergedFiles:
     profiles = request.profiles or split_list(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
     apply_label_blocks(model, report, request.describe_overlays())
-    return _MergedFiles(name, paths, scope, project, model, profiles)
+    return _MergedFiles(
+        name, paths, scope, project, model, profiles, has_variable or "name" in model
+    )
 
 
 def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> LoadedStack:
@@ -281,7 +300,8 @@ def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> Lo
         has_new_defaults=settings.Defaults.includes(COMPOSE_SERVICES),
         is_pinned=settings.Defaults.includes(COMPOSE_RULES) and bool(settings.Project.Dialect),
     )
-    name, _, scope, project, model, profiles = _merge_files(request, report)
+    name, _, scope, project, model, profiles, declares_name = _merge_files(request, report)
+    activate_cleaning_jobs(model, request.cleaning_jobs, report)
     omitted: set[str] = set()
     if request.selection is not None:
         omitted = isolate_environment(
@@ -289,6 +309,7 @@ def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> Lo
             Namespace(name, model, report),
             profiles,
             request.files,
+            settings.Defaults,
             is_preview=request.is_preview,
         )
     attach_env_secrets(model, report)
@@ -309,6 +330,7 @@ def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> Lo
         {key: all_services[key] for key in sorted(inactive)},
         build_secrets,
         request.files.read_bytes,
+        scope.directory,
         omits_value_files=bool(request.selection)
         or settings.Defaults.includes(PRIVATE_BUILD_FILES),
     )
@@ -350,6 +372,9 @@ def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> Lo
         notes,
         has_failover,
         sealed=sealed,
+        cleaning_jobs=tuple(map(namespace.qualify_service, request.cleaning_jobs)),
+        directory=scope.directory,
+        declares_name=declares_name,
     )
 
 

@@ -35,6 +35,7 @@ class Environment(Struct, frozen=True, kw_only=True):
 
     key:            the name or pattern that the file declares.
     stack_pattern:  the stack or pattern of stacks of that declaration.
+    clean_with:     the jobs that clean its data copies; None if it does not declare them.
     """
 
     key: str
@@ -45,6 +46,7 @@ class Environment(Struct, frozen=True, kw_only=True):
     context: str = ""
     ttl_ns: int = 0
     data_from: str = ""
+    clean_with: tuple[str, ...] | None = None
 
     @property
     def has_pattern(self) -> bool:
@@ -118,6 +120,14 @@ class Environments(Struct, frozen=True):
         raise SelectionError(
             f"{self.file} declares no environment {name!r}; it has {', '.join(by_key)}"
         )
+
+
+def parse_cleaning_jobs(text: str) -> tuple[str, ...]:
+    """Parse `none`, or jobs with commas. Errors: ValueError."""
+    names = tuple(name.strip() for name in text.split(","))
+    if not all(names):  # an unset variable must not stand for `none`
+        raise ValueError("write the name of a cleaning job, or none")
+    return () if names == ("none",) else names
 
 
 def derive_slug(key: str) -> str:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from skep.api.access.redaction import HIDDEN
 from skep.api.behavior_changes.v0_6 import COMPOSE_KEYS_IN_PLANS
-from skep.api.labels.table.services import BUILT_FILES, BUILT_FROM
+from skep.api.labels.table.services import BUILT_FILES, BUILT_FROM, BUILT_WITH
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.stacks import (
     IMAGE_LABEL,
@@ -54,7 +54,7 @@ _ABORTED_STATE_PHRASES = _STATE_PHRASES | {
     DeployState.ROLLED_BACK: "was rolled back",
     DeployState.ROLLBACK_FAILED: "could not be rolled back",
 }
-_IMAGE_LABEL_PATHS = (f"Labels.{IMAGE_LABEL}", f"Labels.{BUILT_FROM}", f"Labels.{BUILT_FILES}")
+_IMAGE_LABEL_PATHS = [f"Labels.{key}" for key in (IMAGE_LABEL, BUILT_FROM, BUILT_FILES, BUILT_WITH)]
 _COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
 _DURATION_PATH = re.compile(

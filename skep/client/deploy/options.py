@@ -38,6 +38,8 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
 
     files:            the command's one cache, since a pipe can be read only once.
     has_named_stack:  the command line names the stack, and not only its environment.
+    cleaning_jobs:    those of a data copy; None if they are not declared.
+    may_be_named_after_folder:  neither the command line nor an environment has named the stack.
     """
 
     stack: str | None
@@ -48,6 +50,8 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
     environment: Environment | None
     has_named_stack: bool
     ttl_ns: int | None
+    cleaning_jobs: Sequence[str] | None
+    may_be_named_after_folder: bool
 
 
 class ImageSource(Struct, frozen=True, kw_only=True):

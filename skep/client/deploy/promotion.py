@@ -37,6 +37,7 @@ class Promotion:
     commit: str
     release: RunningRelease
     copies: list[PromotedImage]
+    build_differences: dict[str, list[str]]
 
     def describe_source(self) -> str:
         """Return the source's release in words."""
@@ -120,6 +121,7 @@ def plan_promotion(
         commit=commit,
         release=release,
         copies=[*choice.copies, *members.copies],
+        build_differences=choice.differences,
     )
     promotion.copy_images(is_dry_run=True)
     origin = f"{promotion.describe_source()}, from commit {commit or '(unknown)'}"
@@ -153,11 +155,12 @@ def _prepare_choice(
         for service in stack.Services
     ]
     plans = fetch_build_plans(api, stack.Name, singles, [""] * len(singles))
+    by_name = {service.Name: plan for service, plan in zip(stack.Services, plans, strict=True)}
     return ImageChoice(
         release=release,
         deployed=own.Images if own else {},
-        built=definitions.keys(),
-        platforms={s.Name: plan.Platforms for s, plan in zip(stack.Services, plans, strict=True)},
+        built={name: by_name[name].Settings for name in definitions},
+        platforms={name: plan.Platforms for name, plan in by_name.items()},
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import cache, partial
 from http import HTTPStatus
@@ -20,7 +20,13 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.registry import find_label
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackSettings, StackSpec
+from skep.api.types.stacks import (
+    StackDefaults,
+    StackDeployRequest,
+    StackProject,
+    StackSettings,
+    StackSpec,
+)
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.node import is_change_disabled, require_level_support
 from skep.client.core.environments import Environment
@@ -62,9 +68,10 @@ def prepare_deploy(api: ApiClient, options: DeployOptions) -> PreparedDeploy:
         # the leader has changed since.
         Defaults=settings.Defaults if settings.IsNew else options.defaults,
         RestoreSecrets=options.restore_secrets,
-        Project=loaded.project,
+        Project=_with_origin(loaded, options.project),
         Environment=loaded.environment,
         DataFrom=options.data_source,
+        CleanWith=None if options.project.cleaning_jobs is None else [*loaded.cleaning_jobs],
         SealedSecrets=[*loaded.sealed],
         Notes=[*loaded.notes],
         ShowsNotes=options.all_notes or not options.wait.quiet,
@@ -74,8 +81,11 @@ def prepare_deploy(api: ApiClient, options: DeployOptions) -> PreparedDeploy:
     prepared = _choose_images(api, options, PreparedDeploy(request, loaded), settings.Defaults)
     promotion, deployed = prepared.promotion, settings.DeployedCommit
     commit = promotion.commit if promotion else options.commit
-    request = _with_commit(prepared.request, options.project, commit, deployed)
-    if promotion and not request.CommitOrders and not request.Commit.startswith(deployed):
+    request = _with_commit(
+        prepared.request, options.project, commit, {deployed, settings.LatestCommit}
+    )
+    is_compared = deployed in request.CommitOrders or request.Commit.startswith(deployed)
+    if promotion and not is_compared:
         print_warning(
             f"Git cannot tell whether this release includes the deployed commit {deployed}, which "
             "may be a hotfix: promote from a full clone"
@@ -100,11 +110,22 @@ def load_project(
         files=project.files,
         environment_name=project.environment.name if project.environment else None,
         ttl_ns=project.ttl_ns,
+        cleaning_jobs=project.cleaning_jobs or (),
         fetch_settings=get_settings,
         builds_named_images=builds_named_images,
     )
     print_warnings(loaded.warnings)
     return loaded
+
+
+def _with_origin(loaded: LoadedStack, project: ProjectOptions) -> StackProject | None:
+    from skep.client.checkout import describe_origin  # noqa: PLC0415 - slow to import
+
+    if loaded.project is None:
+        return None
+    is_implicit = project.may_be_named_after_folder and not loaded.declares_name
+    origin = replace(describe_origin(Path(loaded.directory)), IsNamedAfterFolder=is_implicit)
+    return replace(loaded.project, Origin=origin)
 
 
 def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
@@ -169,7 +190,7 @@ def _choose_images(
         if images.source is None:
             builds = plan_builds(api, images, stack, declared, lookup, defaults)
         else:
-            own = _with_commit(prepared.request, options.project, options.commit, "")
+            own = _with_commit(prepared.request, options.project, options.commit, ())
             builds, promotion = plan_promotion(
                 api, images, stack, declared, own.Commit or own.CheckoutCommit
             )
@@ -192,15 +213,19 @@ def _choose_images(
         DeniedServices=pinned.denied,
         UnresolvedTags=pinned.unresolved,
         PromotedFrom=promotion.describe_source() if promotion else "",
+        BuildDifferences=promotion.build_differences if promotion else {},
         KeepsImages=builds is not None and builds.keeps_images,
     )
     return PreparedDeploy(request, prepared.loaded, builds, promotion)
 
 
 def _with_commit(
-    request: StackDeployRequest, project: ProjectOptions, commit: str | None, deployed_commit: str
+    request: StackDeployRequest,
+    project: ProjectOptions,
+    commit: str | None,
+    deployed: Collection[str],
 ) -> StackDeployRequest:
-    """Add a commit or else the checkout's, and its order relative to the deployed commit."""
+    """Add a commit or else the checkout's, and its order relative to the deployed commits."""
     from skep.client.checkout import compare_commits, describe_checkout  # noqa: PLC0415 - slow to import
 
     separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
@@ -210,8 +235,9 @@ def _with_commit(
         request = replace(request, Commit=commit)
     elif first_file != "-":
         request = replace(request, CheckoutCommit=describe_checkout(directory))
-    order = compare_commits(directory, request.Commit or request.CheckoutCommit, deployed_commit)
-    return replace(request, CommitOrders={deployed_commit: order.value} if order else {})
+    own = request.Commit or request.CheckoutCommit
+    orders = {other: compare_commits(directory, own, other) for other in deployed}
+    return replace(request, CommitOrders={c: order.value for c, order in orders.items() if order})
 
 
 def _require_support(

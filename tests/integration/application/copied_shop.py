@@ -14,7 +14,12 @@ from tests.manual.pages import ROOT, example
 
 _ENVIRONMENTS = {
     "staging": {"overlay": "staging.yaml"},
-    "pr-1": {"overlay": ["preview.yaml", "clean.yaml"], "ttl": "1h", "data-from": "staging"},
+    "pr-1": {
+        "overlay": ["preview.yaml", "clean.yaml"],
+        "ttl": "1h",
+        "data-from": "staging",
+        "clean-with": "clean",
+    },
 }
 _OVERLAY = """\
 services:

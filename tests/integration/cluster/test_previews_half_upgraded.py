@@ -38,7 +38,7 @@ x-skep:
 """
 PRODUCTION = "services: {web: {secrets: [key]}}\nsecrets: {key: {sealed: key.sealed}}"
 SEAL = "printf sesame | skep secret seal --env production key"
-COPY = "ROLE=manager skep deploy --env pr-2 --data-from production"
+COPY = "ROLE=manager skep deploy --env pr-2 --data-from production --clean-with none"
 
 
 @pytest.fixture(scope="module")

@@ -158,6 +158,20 @@ def test_administrator_promotes_a_stack_by_name(swarm, tmp_path):
     assert list_digests(swarm, "live") == list_digests(swarm, "test")
 
 
+def test_promotion_stops_if_the_target_would_build_with_other_settings(swarm, tmp_path):
+    def write_for(url):
+        build = f"build: {{args: {{URL: {url}, SAME: one}}}}"
+        return write(tmp_path, "x", f"services: {{web: {{{build}, deploy: {{replicas: 0}}}}}}")
+
+    swarm[0].skep("stack", "deploy", *write_for("test.example.com"), "tried")
+
+    command = ("skep", "stack", "deploy", *write_for("example.com"), "--from=tried", "served")
+    output = shell.run(swarm[0], shlex.join(command), exit_code=1)
+
+    assert "built with other settings: args.URL" in output
+    assert "SAME" not in output
+
+
 def test_trust_policy_judges_the_name_in_the_target(swarm, tmp_path, request):
     def write_for(stack):
         service = f"build: ., image: 'localhost:1/{stack}', pull_policy: build"

@@ -130,6 +130,7 @@ def test_data_copy_has_the_rows(manager, name):
         project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
 
         try:
-            check_load(project, name, f"skep deploy --stack {copy} --data-from {source}", copy)
+            command = f"skep deploy --stack {copy} --data-from {source} --clean-with none"
+            check_load(project, name, command, copy)
         finally:
             manager.skep("stack", "rm", copy, check=False)

@@ -21,7 +21,7 @@ def deploy_copy(group, stack, source, **fields):
     }
     compose = {"name": stack, "services": {"db": db | fields}, "volumes": {"pgdata": None}}
     (group.laptop / "compose.yaml").write_text(yaml.safe_dump(compose))
-    return group.run(f"skep deploy --resolve-image never --data-from {source}")
+    return group.run(f"skep deploy --resolve-image never --data-from {source} --clean-with none")
 
 
 def test_data_goes_from_a_group_to_one_server_and_on_to_another_group():

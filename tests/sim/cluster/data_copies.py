@@ -78,6 +78,7 @@ class CopiedStack:
     async def start(self, source="staging", *, replaces=False, **options) -> dict:
         spec = {"Name": "pr", "Services": build_services("pr", **options)}
         body = {"Spec": spec, "DataFrom": source, "Replace": replaces, "Deadline": 120 * 10**9}
+        body["CleanWith"] = ["pr_clean"] if options.get("cleaner", True) else []
         return await self._cluster.request("POST", "/stacks/pr/deploy", body)
 
     async def deploy(self, *arguments, **options) -> str:

@@ -71,6 +71,43 @@ async def test_after_a_failed_cleaning_only_a_deploy_that_cleans_starts(cluster)
 
 
 @simulated(1)
+async def test_status_names_a_copy_that_stays_uncleaned(cluster):
+    async def list_uncleaned():
+        problems = (await cluster.read_overview()).Problems
+        return sorted(problem.Name for problem in problems if problem.Reason == "uncleaned-copy")
+
+    stack = await CopiedStack(cluster).install()
+
+    await stack.deploy(cleaner="crashing")
+    assert await list_uncleaned() == ["pr_files", "pr_rows"]
+    await stack.start()
+    assert await list_uncleaned() == []
+
+
+@simulated(1)
+async def test_cleaning_job_that_comes_after_the_copy_is_said_not_to_run(cluster):
+    stack = await CopiedStack(cluster).install()
+    stack.must_clean = False
+    await stack.deploy(cleaner="")
+
+    warnings = (await stack.start())["Warnings"]
+
+    assert "pr_clean: it does not clean the copy" in " ".join(warnings)
+
+
+@simulated(1)
+async def test_volume_is_unfilled_while_its_dump_is_loaded(cluster):
+    stack = await CopiedStack(cluster).install()
+    stack.load_s = 60
+    await stack.start()
+    await asyncio.sleep(30)
+
+    volumes = (await cluster.request("GET", "/services/pr_db/volumes"))["Volumes"]
+
+    assert [volume["IsUnfilled"] for volume in volumes] == [True]
+
+
+@simulated(1)
 async def test_update_of_a_running_cleaning_job_does_not_count_as_its_success(cluster):
     stack = await CopiedStack(cluster).install()
     await stack.start()

@@ -106,7 +106,7 @@ async def test_copies_of_one_database_take_turns(cluster, dumps):
 
     for name in "abc":
         spec = {"Name": name, "Services": build_services(name, cleaner="")}
-        body = {"Spec": spec, "DataFrom": "staging"}
+        body = {"Spec": spec, "DataFrom": "staging", "CleanWith": []}
         await cluster.request("POST", f"/stacks/{name}/deploy", body)
 
     assert [await stack.settle(name) for name in "abc"] == [""] * 3

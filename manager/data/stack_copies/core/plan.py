@@ -101,12 +101,18 @@ def merge_copies(planned: Iterable[VolumeCopy]) -> list[DeployCopy]:
     return sorted(batches.values(), key=lambda copy: not copy.origin.is_dump)
 
 
+def is_plain_volume(state: State, volume: StackVolume) -> bool:
+    """Return whether a volume is local and has no options, as a copy needs."""
+    try:
+        _define(state, volume)
+    except Conflict:
+        return False
+    return True
+
+
 def _define(state: State, volume: StackVolume) -> RestoredVolume:
     group = DataGroup(node_id="", sources=[], slots=volume.slots, claims=[], unclaimed={})
-    try:
-        return define_volume(state, volume.name, volume.stack, group, None)
-    except Conflict as error:
-        raise Conflict("only a local volume without options can get a copy") from error
+    return define_volume(state, volume.name, volume.stack, group, None)
 
 
 def _require_load(state: State, volume: StackVolume) -> DumpLoad:

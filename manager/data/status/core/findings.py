@@ -1,4 +1,4 @@
-"""The part of `skep status` that is about backups, moves and restores."""
+"""The part of `skep status` that is about backups, moves, restores and data copies."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.previews import get_preview_id
+from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner
 from skep.api.behavior_changes.v0_4 import BACKUP_ADVICE
+from skep.api.behavior_changes.v0_6 import UNCLEANED_COPIES
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
@@ -34,6 +36,7 @@ _PROGRESS_REASONS: Final = {
 def check_data(view: View, now_ns: int) -> Iterator[Finding]:
     """Yield the problems of backups, and the moves and restores in progress."""
     yield from list_problems(view, now_ns)
+    yield from _check_copies(view)
     for operation in view.volume_operations:
         reason = _PROGRESS_REASONS.get(operation.kind)
         if reason and operation.volumes and operation.is_active and not is_stuck(operation, now_ns):
@@ -41,6 +44,22 @@ def check_data(view: View, now_ns: int) -> Iterator[Finding]:
             message += f": {operation.message}" if operation.message else ""
             subject = get_subject(operation.volumes[0], operation.owner)
             yield subject.report(Level.PROGRESS, reason, message, "skep volume operations")
+
+
+def _check_copies(view: View) -> Iterator[Finding]:
+    """Yield the data copies that are uncleaned, and that no deploy is cleaning."""
+    if is_change_disabled(view, UNCLEANED_COPIES):
+        return
+    for claim in view.claims.by(copy="unready"):
+        latest = find_latest(view, claim.owner)
+        if claim.is_uncleaned and (latest is None or latest.state.is_final):
+            message = (
+                "it is an uncleaned copy of another stack's data: deploy its cleaning job, or "
+                "delete it"
+            )
+            subject = get_subject(claim.source, claim.owner)
+            command = f"skep volume rm {claim.source}"
+            yield subject.report(Level.WARNING, "uncleaned-copy", message, command)
 
 
 def list_advice(view: View) -> list[StatusAdvice]:

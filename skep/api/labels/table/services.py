@@ -456,7 +456,16 @@ BUILT_ON: Final = Label(
     is_raw=True,
     help="The database image that a failover member was built on. A promotion sets this label.",
 )
-BUILD_RECORD_KEYS: Final = (BUILT_DATABASE.name, BUILT_FILES.name, BUILT_ON.name)
+BUILT_WITH: Final = Label(
+    name="skep.built-with",
+    type=text("the names of settings, with digests"),
+    topic=BUILD_RECORDS,
+    since="0.6.0",
+    access=Access.USER,
+    is_raw=True,
+    help="`skep stack deploy` records the settings of the build, which a promotion compares.",
+)
+BUILD_RECORD_KEYS: Final = (BUILT_DATABASE.name, BUILT_FILES.name, BUILT_ON.name, BUILT_WITH.name)
 VOLUME_FROM_IMAGE: Final = Label(
     name="skep.from-image",
     type=text("a service of the stack that mounts the volume"),

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from skep.api.databases import is_database_server
 from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
-from skep.api.labels.table.services import BUILT_FROM, SCHEDULE
+from skep.api.labels.table.services import BUILT_FROM, BUILT_WITH, SCHEDULE
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.promotion import PromotedImage, ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import PROMOTED_PREFIX, UNKNOWN_SOURCE
+from skep.api.types.stack_builds import PROMOTED_PREFIX, UNKNOWN_SOURCE, list_differing_settings
 from skep.api.types.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
 
@@ -65,18 +65,21 @@ class ImageChoice:
     """Pins a stack's services to a release.
 
     deployed:   the images that the stack itself runs.
-    built:      the services whose images the compose file builds.
+    built:      the services whose images the compose file builds, each with the value of
+                `skep.built-with` that its own build would get, if any.
     platforms:  by service, the platforms of the nodes that could run it.
     derived:    the members that are built on the release's databases, and so are not pinned.
     copies:     the chosen images that no registry has.
+    differences:  the request's `BuildDifferences`.
     """
 
     release: RunningRelease
     deployed: Mapping[str, ReleasedImage]
-    built: Collection[str]
+    built: Mapping[str, str]
     platforms: Mapping[str, Collection[str]]
     derived: Collection[str] = ()
     copies: list[PromotedImage] = field(default_factory=list)
+    differences: dict[str, list[str]] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
 
     def pin_services(self, stack: StackSpec) -> list[ServiceSpec]:
@@ -87,6 +90,7 @@ class ImageChoice:
         services, errors = [], []
         for key, service in zip(keys, stack.Services, strict=True):
             if service.Name in self.derived:
+                self._compare_build(service, self.release.Images[key])
                 continue
             try:
                 services.append(self._pin(key, service))
@@ -116,6 +120,8 @@ class ImageChoice:
                 "deploy it again while the tag can be resolved"
             )
         self._check_platforms(service, image)
+        if is_same_build:
+            self._compare_build(service, image)
         chosen = own.with_digest(other.digest) if is_same_build else other
         if not _satisfies(chosen, own):
             self.warnings.append(
@@ -125,6 +131,12 @@ class ImageChoice:
         if image.IsLocal or chosen.name != other.name:
             self.copies.append(PromotedImage(Service=key, Image=chosen.familiar))
         return _with_image(service, replace(_mark_promoted(image), Image=chosen.familiar))
+
+    def _compare_build(self, service: ServiceSpec, image: ReleasedImage) -> None:
+        if wanted := self.built.get(service.Name):
+            names = list_differing_settings(BUILT_WITH.read(image.Labels), wanted)
+            if names != []:
+                self.differences[service.Name] = names or []
 
     def _keep(self, key: str, service: ServiceSpec, reason: str) -> ServiceSpec:
         """Pin a service that the release has no image for. The application's code must not lag."""

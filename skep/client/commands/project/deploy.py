@@ -34,6 +34,7 @@ def _run(long_form: Command, args: argparse.Namespace) -> int | None:
     project = find_project(args)
     if project.is_named_after_folder:
         _reject_second_copy(share_connection(args), project)
+        args.is_named_after_folder = True
     args.stack = project.stack
     with suggest_daily_verbs(project.stack):
         return long_form.run(args)
@@ -68,5 +69,5 @@ DEPLOY = _define_verb(
     "skep deploy -m 'Add gift wrapping'",
     "skep deploy --until-paused  # return at a canary's gate",
     "skep deploy --env staging",
-    "skep deploy --env pr-12 --ttl 3d --data-from staging",
+    "skep deploy --env pr-12 --ttl 3d --data-from staging --clean-with none",
 )

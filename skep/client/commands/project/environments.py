@@ -16,6 +16,7 @@ from skep.client.core.environments import (
     Environment,
     Environments,
     SelectionError,
+    parse_cleaning_jobs,
 )
 from skep.client.output.terminal import print_warning
 
@@ -75,12 +76,36 @@ def _parse_ttl(text: str) -> int:
 
 
 def add_data_flag(parser: argparse.ArgumentParser) -> None:
-    """Add --data-from."""
+    """Add --data-from and --clean-with."""
     parser.add_argument(
         "--data-from",
         metavar="ENV",
         help='fill new volumes with the data of this environment or stack, or "" for none',
     )
+    parser.add_argument(
+        "--clean-with",
+        metavar="JOB",
+        type=_parse_cleaning_jobs,
+        help="the jobs that clean that data before its use, with commas, or none",
+    )
+
+
+def _parse_cleaning_jobs(text: str) -> tuple[str, ...]:
+    try:
+        return parse_cleaning_jobs(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def find_cleaning_jobs(args: argparse.Namespace) -> tuple[str, ...] | None:
+    """Return the jobs of --clean-with or of the declaration; None if neither has the setting."""
+    environment, given = select_environment(args), getattr(args, "clean_with", None)
+    if environment is None or given is not None:
+        return given
+    source = getattr(args, "data_from", None)
+    if environment.data_from and source and source != environment.data_from:
+        return environment.clean_with or None  # its `none` vouches only for the declared source
+    return environment.clean_with
 
 
 def find_data_source(args: argparse.Namespace) -> str:

@@ -17,6 +17,7 @@ from skep.client.command import Command
 from skep.client.commands.project.environments import (
     add_environment_flag,
     add_ttl_flag,
+    find_cleaning_jobs,
     open_project_files,
     select_environment,
 )
@@ -91,6 +92,8 @@ def read_project_options(args: argparse.Namespace) -> ProjectOptions:
         environment=environment,
         has_named_stack=getattr(args, "has_named_stack", False),
         ttl_ns=args.ttl_ns,
+        cleaning_jobs=find_cleaning_jobs(args),
+        may_be_named_after_folder=args.stack is None or "is_named_after_folder" in args,
     )
 
 

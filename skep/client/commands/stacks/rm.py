@@ -101,7 +101,7 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
     """Remove a stack's objects. Errors: Conflict if any object stays."""
     services = list_objects(api, "/services", Service, _get_filters(stack))
     refusal = None if services else _check_not_deploying(api, stack)
-    volumes = _find_volumes(api, services)
+    volumes, unfilled = _find_volumes(api, services)
     errors: list[str] = []
     is_empty = True
     for kind in _KINDS:
@@ -121,7 +121,7 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
     if is_empty:
         print_error(f"Nothing found in stack: {stack}")
         suggest_stacks(api, stack)
-    print_lines(_describe_data(api, stack, services, volumes))
+    print_lines(_describe_data(api, stack, services, volumes, unfilled))
     if errors:
         raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))
 
@@ -159,9 +159,12 @@ def _list_ids(api: ApiClient, stack: str, kind: str) -> list[tuple[str, str]]:
     )
 
 
-def _find_volumes(api: ApiClient, services: Sequence[Service]) -> dict[str, str]:
-    """Return the services' named volumes, each with a phrase that names its nodes, if known."""
-    volumes = {}
+def _find_volumes(api: ApiClient, services: Sequence[Service]) -> tuple[dict[str, str], set[str]]:
+    """Return the services' named volumes, and those whose data copy ends with the removal.
+
+    Each of the former has a phrase that names its nodes, if they are known.
+    """
+    volumes, unfilled = {}, set()
     for service in services:
         container = service.Spec.TaskTemplate.ContainerSpec
         mounts = [] if container is None else container.Mounts
@@ -172,18 +175,26 @@ def _find_volumes(api: ApiClient, services: Sequence[Service]) -> dict[str, str]
             more = volume.NodeCount - len(volume.Nodes)
             nodes = ", ".join(volume.Nodes) + (f" and {more} more" if more else "") or volume.Home
             volumes[volume.Name] = f" on {nodes}" if nodes else ""
+            if volume.IsUnfilled:
+                unfilled.add(volume.Name)
         for name in names:
             if known is None or "{{" not in name:  # the managers expand templates
                 volumes.setdefault(name, "")
-    return volumes
+    return {name: nodes for name, nodes in volumes.items() if name not in unfilled}, unfilled
 
 
 def _describe_data(
-    api: ApiClient, stack: str, services: Sequence[Service], volumes: Mapping[str, str]
+    api: ApiClient,
+    stack: str,
+    services: Sequence[Service],
+    volumes: Mapping[str, str],
+    unfilled: set[str],
 ) -> Iterator[str]:
     names = {service.Spec.Name for service in services}
     all_claims = fetch_if_allowed(api, "/cluster/claims", list[ClaimStatus])
     claims = [c for c in all_claims or () if c.Service in names or c.Name in volumes]
+    claims = [claim for claim in claims if claim.Name not in unfilled]
+    yield from (f"Discarding the unfinished copy {name}" for name in sorted(unfilled))
     yield from (f"Keeping volume {name}{nodes}" for name, nodes in sorted(volumes.items()))
     yield from (f"Keeping claim {claim.Name} on {claim.Hostname}" for claim in claims)
     if volumes or claims:

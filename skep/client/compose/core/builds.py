@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import PurePath
 from typing import Final
 
 from msgspec import structs
@@ -12,6 +13,7 @@ from msgspec import structs
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.stack_builds import MAIN_CONTEXT, MAX_SECRET_BYTES, BuildSettings
 from skep.client.compose.core.build_schema import IMAGE_SCHEME, SERVICE_SCHEME, is_url
+from skep.client.compose.core.build_settings import digest_build_settings
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.values import Section, Unsupported
@@ -34,6 +36,7 @@ class BuildDefinition:
     secret_files: the files of all secrets, which must not reach the image.
     unused_files: those of `secret_files` that an older level sends: no active secret has them.
     value_files:  the other files that may hold credentials, such as `.env`.
+    digests:      those of its settings, which a promotion compares.
     """
 
     settings: BuildSettings
@@ -46,6 +49,7 @@ class BuildDefinition:
     unused_files: tuple[str, ...] = ()
     value_files: tuple[str, ...] = ()
     omits_value_files: bool = False
+    digests: Mapping[str, str] = field(default_factory=dict, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,6 +112,7 @@ def take_builds(
     inactive: Mapping[str, Section],
     secrets: Mapping[str, Section],
     read_file: ReadFile,
+    directory: PurePath,
     *,
     omits_value_files: bool,
 ) -> dict[str, ServiceBuild]:
@@ -123,7 +128,7 @@ def take_builds(
     secret_files, value_files = tuple(private.secret_files), tuple(private.value_files)
     active = (*namespace.model.get("secrets", {}).values(), *secrets.values())
     unused_files = tuple(private.secret_files - {secret.get("file") for secret in active})
-    builds = {}
+    builds, sections = {}, {key: services[key]["build"] for key in names}
     for key, name in names.items():
         service = services[key]
         build, policy = service.pop("build"), service.pop("pull_policy", "").lower()
@@ -136,6 +141,7 @@ def take_builds(
             unused_files=() if omits_value_files else unused_files,
             value_files=value_files,
             omits_value_files=omits_value_files,
+            digests=digest_build_settings(sections, key, directory),
         )
         service["image"] = service.get("image") or derive_repository(namespace.name, key)
         builds[name] = ServiceBuild(

@@ -113,7 +113,10 @@ def _add_builds(
         )
     builds[name] = ServiceBuild(
         definition=BuildDefinition(
-            settings=settings, directories={MAIN_CONTEXT: context}, platforms=platforms
+            settings=settings,
+            directories={MAIN_CONTEXT: context},
+            platforms=platforms,
+            digests=base.definition.digests if base else {},
         ),
         image=image,
         is_active=True,

@@ -37,6 +37,7 @@ _ENVIRONMENT_KEYS: Final[dict[str, tuple[list[str], str]]] = {
     "variables": (["array", "object"], "Variables that override the shell's and the env files'."),
     "ttl": ([], "Makes it a preview, which is removed this long after its last deploy."),
     "data-from": ([], "The environment or stack whose data fills the new volumes."),
+    "clean-with": (["array"], "The jobs that clean a copy of data, or none."),
 }
 
 

@@ -40,6 +40,10 @@ def merge_as_compose(base: Section, override: Section) -> Section:
     for key, value in override.items():
         field_name = "" if isinstance(base, Dictionary) else key
         merged.put(key, _merge_values(field_name, merged.get(key), value), override.locate(key))
+        if isinstance(value, list) and isinstance(base.get(key), list):
+            for source in (base, override):
+                texts = (item for item in source[key] if isinstance(item, str))
+                merged.item_locations.update({(key, t): source.locate_item(key, t) for t in texts})
     return merged
 
 

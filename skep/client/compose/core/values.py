@@ -109,6 +109,7 @@ class Value:
 class Section(dict[str, Any]):
     """A parsed mapping, normalized to Compose's long syntax, with the location of each key.
 
+    item_locations: by key and text, the file of each item of a list that several files have.
     replaced: the keys with `!reset` or `!override`, which discard the value of an earlier file.
     """
 
@@ -116,6 +117,7 @@ class Section(dict[str, Any]):
         super().__init__(values)
         self.location = location
         self.locations: dict[str, Location] = {}
+        self.item_locations: dict[tuple[str, str], Location] = {}
         self.replaced: set[str] = set()
 
     def put(self, key: str, value: Any, location: Location) -> None:
@@ -127,10 +129,15 @@ class Section(dict[str, Any]):
         """Return the location of a key, falling back to the location of the section."""
         return self.locations.get(key, self.location)
 
+    def locate_item(self, key: str, item: object) -> Location:
+        """Return the location of the list that has brought an item."""
+        return self.item_locations.get((key, str(item))) or self.locate(key)
+
     def copy(self) -> Self:
         """Return a shallow copy."""
         copied = type(self)(self.location, **self)
         copied.locations = dict(self.locations)
+        copied.item_locations = dict(self.item_locations)
         copied.replaced = set(self.replaced)
         return copied
 

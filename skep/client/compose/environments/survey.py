@@ -14,7 +14,8 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
-from skep.api.types.stacks import StackProject
+from skep.api.behavior_changes.v0_6 import OUTSIDE_SETTINGS
+from skep.api.types.stacks import StackDefaults, StackProject
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.interpolation import overlay
 from skep.client.compose.core.label_blocks import apply_label_blocks
@@ -26,6 +27,7 @@ from skep.client.compose.environments.core.declarations import EnvironmentSource
 from skep.client.compose.environments.core.isolation import Footprint, iter_conflicts
 from skep.client.compose.environments.core.previews import reduce_preview
 from skep.client.compose.environments.core.resources import Resource, ResourceKind, iter_resources
+from skep.client.compose.environments.core.settings import iter_outside_settings
 from skep.client.compose.environments.selection import Selection
 from skep.client.compose.files import Files
 from skep.client.compose.local_trees import read_tree
@@ -58,6 +60,7 @@ def isolate_environment(
     namespace: Namespace,
     profiles: Collection[str],
     files: Files,
+    defaults: StackDefaults,
     *,
     is_preview: bool,
 ) -> set[str]:
@@ -66,7 +69,8 @@ def isolate_environment(
     It adds all environments' private files to the report, and returns the services to leave out.
     """
     text_paths = set(files.text_paths)
-    omitted = _Survey(selection, files, namespace.report).isolate(namespace, profiles, is_preview)
+    survey = _Survey(selection, files, namespace.report)
+    omitted = survey.isolate(namespace, profiles, defaults, is_preview)
     files.text_paths = text_paths
     return omitted
 
@@ -99,7 +103,11 @@ class _Survey:
         self._others = _read_others(selection)
 
     def isolate(
-        self, namespace: Namespace, profiles: Collection[str], is_preview: bool
+        self,
+        namespace: Namespace,
+        profiles: Collection[str],
+        defaults: StackDefaults,
+        is_preview: bool,
     ) -> set[str]:
         sources = self._selection.sources
         self._check_flags()
@@ -107,8 +115,11 @@ class _Survey:
         own = self._measure(sources, namespace, profiles, omitted)
         others = [*filter(None, map(self._try_load, self._others))]
         if not self._selection.declarations.is_main(sources.environment):
-            for location, text in iter_conflicts(own, others):
-                self._report.reject(location, text)
+            for location, text, is_new in iter_conflicts(own, others):
+                if is_new and not defaults.includes(OUTSIDE_SETTINGS):
+                    self._report.warn(location, text)
+                else:
+                    self._report.reject(location, text)
         self._report.check()
         return omitted
 
@@ -195,7 +206,7 @@ class _Survey:
         binds = BindConverter(active, self._selection.directory, StackProject(), trees, (), {})
         resources = [
             replace(r, is_guess=_has_unset_variable(namespace.report, r.location))
-            for r in iter_resources(binds, self._describe_file)
+            for r in (*iter_resources(binds, self._describe_file), *iter_outside_settings(model))
         ]
         resources += (self._describe_file(*item) for item in namespace.report.included_env_files)
         declared = sources.env_files or ()

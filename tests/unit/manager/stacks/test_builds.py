@@ -119,3 +119,12 @@ def test_base_is_built_for_the_platforms_of_its_users_on_one_upgraded_node(shop)
     both = ["linux/amd64", "linux/arm64"]
     assert [plan.Platforms for plan in plans] == [both, both, both[1:], both[:1]]
     assert [plan.NodeID for plan in plans] == ["w2", "w2", "w2", "w1"]
+
+
+def test_record_of_settings_is_equal_in_all_stacks_and_confirms_no_guess(shop):
+    def record(name, digest):
+        query = BuildQuery(Inputs=name, Services=[], Settings={"args.KEY": digest})
+        return plan_builds(shop.view, name, BuildPlanRequest(Builds=[query]), all)[0].Settings
+
+    assert record("shop", "guessed") == record("staging", "guessed") != record("shop", "other")
+    assert "guessed" not in record("shop", "guessed")

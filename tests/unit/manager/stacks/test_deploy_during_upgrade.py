@@ -8,7 +8,7 @@ from manager.stacks.core.history import KEPT_REVISIONS
 from manager.stacks.status import inspect_stack
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.stacks import DeployState, ProjectOrigin, StackDefaults, StackProject
 from skep.api.types.tasks import TaskState
 from tests.fakes import small_cluster
 from tests.stateful.specs import with_container
@@ -47,6 +47,18 @@ def test_phased_deploy_shows_its_hazards_and_notes_and_goes_on(shop, accepts):
     assert NOTE in result.Notes
     assert any(revision.has_pending_writes for revision in shop.view.stack_revisions)
     assert (shop.settle(), shop.roll_back()) == (DeployState.DEPLOYED,) * 2
+
+
+def test_phased_deploy_of_a_newer_client_stores_none_of_its_declarations(shop):
+    job = app("migrate", image="job", mode=ServiceMode(ReplicatedJob=ReplicatedJob()))
+    web = app("web", labels={"skep.depends_on": "migrate:complete"})
+    project = StackProject(Origin=ProjectOrigin(Folders=("/shop",)))
+
+    shop.start(
+        stack(job, web), Project=project, CleanWith=[], BuildDifferences={"shop_web": []}, **OLD
+    )
+
+    assert any(revision.has_pending_writes for revision in shop.view.stack_revisions)
 
 
 def test_history_drops_revisions_with_replaced_credentials(shop):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.client.checkout import compare_commits, describe_checkout
+from skep.client.checkout import compare_commits, describe_checkout, describe_origin
 
 PATH = os.environ["PATH"]
 
@@ -81,3 +81,15 @@ def test_commits_are_compared_unless_the_history_is_incomplete(root: Path) -> No
     assert compare_commits(root, new, "1" * 40) == "diverged"
     assert compare_commits(root, new, "--all") is None
     assert compare_commits(root / "shallow", new, old) is None
+
+
+@pytest.mark.parametrize(
+    "url", ["git@host:Acme/shop.git", "https://ci:token@host/acme/shop", "ssh://host:22/acme/shop/"]
+)
+def test_origin_has_a_remote_in_one_spelling_and_without_its_password(tmp_path, url) -> None:
+    script = f"git init -q .; git commit -q --allow-empty -m one; git remote add origin {url}"
+    first = run(tmp_path, f"{script}; git rev-parse HEAD; git commit -q --allow-empty -m two")
+
+    origin = describe_origin(tmp_path)
+
+    assert (origin.Commits, origin.Remotes) == ((first.strip(),), ("acme/shop",))

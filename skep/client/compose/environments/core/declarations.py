@@ -25,6 +25,7 @@ from skep.client.core.environments import (
     Environment,
     Environments,
     derive_slug,
+    parse_cleaning_jobs,
 )
 
 _MAX_DECLARATIONS: Final = 50  # a deploy reads the files once for each
@@ -47,11 +48,19 @@ def _read_name(value: Value) -> str:
     return name
 
 
+def _read_cleaning_jobs(value: Value) -> tuple[str, ...]:
+    try:
+        return parse_cleaning_jobs(",".join(r.one_or_list_of(r.read_text)(value)))
+    except ValueError as error:
+        raise InvalidValue(str(error)) from None
+
+
 _SETTINGS: Final[Mapping[str, r.Reader]] = {
     "stack": _read_name,
     "context": _read_name,
     "ttl": _read_ttl,
     "data-from": r.read_text,
+    "clean-with": _read_cleaning_jobs,
 }
 _SOURCES: Final[Mapping[str, r.Reader]] = {
     "overlay": r.one_or_list_of(r.read_path),
@@ -185,6 +194,7 @@ def _read_declaration(key: str, value: Value, project_name: str) -> Environment:
         context=section.get("context", ""),
         ttl_ns=section.get("ttl", 0),
         data_from=section.get("data-from", ""),
+        clean_with=section.get("clean-with"),
     )
 
 

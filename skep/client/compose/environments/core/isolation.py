@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
-from typing import Final
+from typing import Final, NamedTuple
 
 from skep.api.labels.table.services import SHARED_FOLDERS, VOLUME_USE
 from skep.client.compose.core.report import Location
@@ -34,8 +34,16 @@ class Footprint:
     resources: Sequence[Resource]
 
 
-def iter_conflicts(own: Footprint, others: Sequence[Footprint]) -> Iterator[tuple[Location, str]]:
-    """Yield an error for each resource that an environment must not share."""
+class IsolationFault(NamedTuple):
+    """A resource that two environments share. `is_new`: release 0.5.0 has allowed that."""
+
+    location: Location
+    text: str
+    is_new: bool
+
+
+def iter_conflicts(own: Footprint, others: Sequence[Footprint]) -> Iterator[IsolationFault]:
+    """Yield a fault for each resource that an environment must not share."""
     reported: set[Hashable] = set()
     shared = {f for o in others if o.environment.key != own.environment.key for f in o.overlays}
     place = next((f for f in reversed(own.overlays) if f not in shared), "an overlay of its own")
@@ -46,10 +54,13 @@ def iter_conflicts(own: Footprint, others: Sequence[Footprint]) -> Iterator[tupl
         name = "other names of " * is_sibling + other.environment.key
         for mine, theirs in _iter_overlaps(own.resources, other.resources):
             is_invited = is_apart or _is_shared_in(theirs, {*other.overlays} - {*own.overlays})
-            if mine.identity not in reported and not _may_share(mine, own_files, is_invited):
-                reported.add(mine.identity)
+            is_new = mine.is_new or theirs.is_new
+            is_reported = not reported.isdisjoint({(mine.identity, False), (mine.identity, is_new)})
+            if not is_reported and not _may_share(mine, own_files, is_invited):
+                reported.add((mine.identity, is_new))
                 problem = f"{own.environment.display_name} would share the {mine.noun} with {name}"
-                yield mine.location, f"{problem}: in {place}, {_REMEDIES[mine.kind]}"
+                text = f"{problem}: in {place}, {_REMEDIES[mine.kind]}"
+                yield IsolationFault(mine.location, text, is_new)
 
 
 def _may_share(resource: Resource, own_files: Collection[str], is_invited: bool) -> bool:

@@ -1,4 +1,7 @@
-"""List the *resources* of an environment: all that its stack's name does not make its own."""
+"""List the *resources* of an environment: all that its stack's name does not make its own.
+
+This file has those with several spellings, such as ports and paths. `settings.py` has all others.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,11 @@ from enum import Enum, auto
 from pathlib import PurePath
 from typing import Final
 
-from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_REPOSITORY, BACKUP_SCHEDULE
+from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
 from skep.api.labels.table.http import HTTP_HOST, HTTP_PREVIEW_HOST
 from skep.api.labels.table.http_options import HTTP_REDIRECT_HOST
 from skep.api.labels.table.networks import INGRESS_HEALTH_PORT
 from skep.api.labels.table.services import SHARED_FOLDERS, VOLUME_USE
-from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.labels.traefik import traefik_labels
 from skep.client.compose.core.binds import BindConverter
 from skep.client.compose.core.failover_conflicts import get_labels
@@ -26,9 +28,9 @@ from skep.client.compose.core.service_spec import get_attachments
 from skep.client.compose.core.values import Section
 
 # These paths of a node hold no application's data.
-_SYSTEM_PATH: Final = re.compile(
-    r"/(dev|proc|sys)(/.*)?|/etc/(localtime|timezone)|.*/(docker|skep)\.sock|/"
-)
+_SYSTEM_PATH: Final = re.compile(r"/(dev|proc|sys)(/.*)?|.*/(docker|skep)\.sock|/")
+_TIME_ZONE_FILES: Final = ("/etc/localtime", "/etc/timezone")
+_UNIQUE_TEMPLATE: Final = re.compile(r"{{\s*\.(Service|Task)\.(ID|Name)")
 _TRAEFIK_OBJECT: Final = re.compile(r"traefik\.(http|tcp|udp)\.(router|service)s\.([^.]+)\.(.*)")
 _TRAEFIK_MATCHER: Final = re.compile(
     r"(?<!!)\b(Host|Path)\w*\(((?:\s*(?:`[^`]*`|\"[^\"]*\")\s*,?)+)\)"
@@ -54,6 +56,7 @@ class Resource:
     is_passive:  the use conflicts only with a use that is not passive, as a read-only mount does.
     is_default:  the stack's name gives the resource its name.
     is_guess:    it is written with a variable that is not set here.
+    is_new:      release 0.5.0 let environments share it.
     shared_at:   the place that declares that other stacks use the resource too.
     """
 
@@ -64,6 +67,7 @@ class Resource:
     is_passive: bool = False
     is_default: bool = False
     is_guess: bool = False
+    is_new: bool = False
     shared_at: Location | None = None
 
 
@@ -87,6 +91,9 @@ def iter_resources(binds: BindConverter, describe_file: DescribeFile) -> Iterato
                 yield from _iter_bind(binds, service, mount, describe_file)
             elif mount.get("source") in namespace.model.get("volumes", ()):
                 yield from _iter_volume(namespace, mount)
+            elif mount.get("type") == "cluster":
+                noun = f"volumes of {mount['source']}"
+                yield Resource(ResourceKind.SETTING, noun, noun, mount.location, is_new=True)
     for kind in ("secrets", "configs"):
         for key in namespace.model[kind]:
             yield from _iter_content(namespace, kind, key, describe_file)
@@ -160,17 +167,21 @@ def _iter_networks(namespace: Namespace, service: Section) -> Iterator[Resource]
         for alias, location in aliases.items():
             resource = _build(ResourceKind.NAME, f"alias {alias} on the {network.noun}", location)
             yield replace(resource, is_default=network.is_default)
+        # A service's own name is no resource, since a task looks it up in its own stack first.
+        hostname = service.get("hostname", "")
+        if hostname and not _UNIQUE_TEMPLATE.search(hostname):
+            noun = f"task's name {hostname} on the {network.noun}"
+            resource = _build(ResourceKind.NAME, noun, service.locate("hostname"))
+            yield replace(resource, is_default=network.is_default, is_new=True)
 
 
 def _iter_backups(owner: str, labels: object) -> Iterator[Resource]:
+    """Yield the backups, which go to the swarm's repository whatever their schedule."""
     if not isinstance(labels, Section):
         return
     for label in (BACKUP_SCHEDULE, BACKUP_ON_DEPLOY):
         if label.read({label.name: label.normalize(labels.get(label.name, "off"))}):
             yield _build(ResourceKind.SETTING, f"{label} of {owner}", labels.locate(label.name))
-    if repository := BACKUP_REPOSITORY.read(labels):
-        location = labels.locate(BACKUP_REPOSITORY.name)
-        yield _build(ResourceKind.SETTING, f"backup repository {repository}", location)
 
 
 def _iter_volume(namespace: Namespace, mount: Section) -> Iterator[Resource]:
@@ -199,10 +210,15 @@ def _iter_bind(
     binds: BindConverter, service: Section, mount: Section, describe_file: DescribeFile
 ) -> Iterator[Resource]:
     source, labels = posixpath.normpath(mount["source"]), get_labels(service)
-    if _SYSTEM_PATH.fullmatch(source):
+    if source in _TIME_ZONE_FILES:
         return
-    is_local = mount.get("origin") == "project"
+    is_local, is_system = mount.get("origin") == "project", _SYSTEM_PATH.fullmatch(source)
     is_writable = binds.is_writable(mount) if is_local else not mount.get("read_only")
+    if is_system or not (is_local or is_writable):
+        noun = f"nodes' path {source}"
+        yield Resource(ResourceKind.SETTING, noun, noun, mount.location, is_new=True)
+    if is_system:
+        return
     is_shared = mount["target"] in SHARED_FOLDERS.read(labels)
     shared_at = labels.locate(SHARED_FOLDERS.name) if is_shared else None
     yield Resource(
@@ -228,7 +244,7 @@ def _iter_content(
     definition, is_secret = namespace.model[kind][key], kind == "secrets"
     if definition.get("external"):
         external = _build_named(namespace, kind, key, ResourceKind.SETTING)
-        yield replace(external, is_passive=not is_secret)
+        yield replace(external, is_new=not is_secret)
         return
     yield _build_named(namespace, kind, key, ResourceKind.NAME)
     if path := definition.get("file"):
@@ -243,6 +259,3 @@ def _iter_content(
         yield Resource(
             ResourceKind.SETTING, (name, value), f"value of the variable {name}", location
         )
-    labels = definition.get("labels", {})
-    if path := labels.get(VAULT_PATH.name):
-        yield _build(ResourceKind.SETTING, f"Vault path {path}", labels.locate(VAULT_PATH.name))

@@ -937,6 +937,7 @@ export interface ServiceVolume {
   Home: string;
   Nodes: Array<string>;
   NodeCount: number;
+  IsUnfilled: boolean;
 }
 
 export interface ServiceVolumes {

@@ -253,6 +253,20 @@ def test_older_checkout_blocks_but_a_newer_one_after_a_rollback_does_not(shop) -
     assert shop.deploy(second, CheckoutCommit="b") is DEPLOYED
 
 
+@pytest.mark.parametrize(
+    ("settings", "text"), [(["args.URL", "target"], "settings: args.URL"), ([], "are unknown")]
+)
+def test_promotion_of_another_build_blocks_or_warns(running, settings, text) -> None:
+    spec, options = stack(db(), web(image="v2")), {"BuildDifferences": {"shop_web": settings}}
+
+    (stop,) = list_stops(running.plan(spec, **options))
+    older = running.plan(spec, Defaults=StackDefaults.V0_5, **options)
+
+    assert stop.startswith("file:web: ")
+    assert text in stop
+    assert [hazard.Name for hazard in older.Hazards if text in hazard.Message] == [""]
+
+
 def test_removed_service_blocks_for_its_volume_on_shared_storage(running) -> None:
     stops = list_stops(running.plan(stack(db()), Prune=True))
 

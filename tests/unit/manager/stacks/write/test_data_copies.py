@@ -9,7 +9,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.access import AccessPolicy
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.containers import Mount
+from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import DeployState, StackDeployRequest, StackSpec
 from skep.client.policy_file import read_policy_file
@@ -45,7 +45,8 @@ def deploy_source(shop, *services, name="blog"):
 
 
 def plan(shop, *services):
-    return shop.plan(stack(*services), DataFrom="blog")
+    jobs = [spec.Name for spec in services if CLEANS.items() <= spec.Labels.items()]
+    return shop.plan(stack(*services), DataFrom="blog", CleanWith=jobs)
 
 
 def map_origins(planned):
@@ -84,6 +85,28 @@ def test_plan_warns_of_data_without_a_copy(shop):
         "volume shop_new: it starts empty, since blog has no matching volume",
         "service shop_web: /folder gets no copy, since it is not a local volume with a home",
     ]
+
+
+def test_volume_with_options_gets_no_copy_and_stops_no_other(shop):
+    deploy_source(shop)
+    options = VolumeOptions(DriverConfig=VolumeDriverConfig(Options={"o": "bind", "device": "/a"}))
+
+    planned = plan(shop, DB, app("web", replace(volume("shop_files"), VolumeOptions=options)))
+
+    assert [*map_origins(planned)] == ["shop_rows"]
+    assert "shop_files: it gets no copy" in planned.Warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("jobs", "error"),
+    [(None, "does not name a cleaning job"), (["shop_web"], "has no job shop_web")],
+)
+def test_copy_must_name_a_cleaning_job_that_exists(shop, jobs, error):
+    deploy_source(shop)
+
+    [actual] = shop.plan(stack(DB, WEB, CLEAN), DataFrom="blog", CleanWith=jobs).Errors
+
+    assert error in actual
 
 
 def test_volume_with_a_full_name_matches_by_its_mount(shop):
@@ -181,7 +204,9 @@ def test_deploy_without_new_volumes_needs_no_right_on_the_source(shop):
 def test_grant_of_the_manual_allows_only_the_copy_from_its_scope(shop, tmp_path):
     deploy_source(shop)
     deploy_source(shop, name="production")
-    request = StackDeployRequest(Spec=stack(DB, WEB, CLEAN), DataFrom="blog")
+    request = StackDeployRequest(
+        Spec=stack(DB, WEB, CLEAN), DataFrom="blog", CleanWith=[CLEAN.Name]
+    )
     with refused("export stack"):
         shop.call(plan_stack(shop.env_of("alice"), request))
     text = example("preview-data.md", "policy").replace("ci-previews", "alice")

@@ -40,7 +40,7 @@ def pin(image, source, own=None, platforms=("linux/amd64",)):
     choice = ImageChoice(
         release=RunningRelease(Stack="test", ClusterID="", Images=images),
         deployed={"db": own} if own else {},
-        built=["shop_db"] if is_built else [],
+        built={"shop_db": ""} if is_built else {},
         platforms={"shop_db": platforms},
     )
     specs = [
@@ -135,7 +135,7 @@ def test_other_or_unknown_commit_is_refused(commits):
 def test_refusal_says_how_a_preview_gets_a_job(labels, remedy):
     release = RunningRelease(Stack="test", ClusterID="", Images={"web": BUILT})
     choice = ImageChoice(
-        release=release, deployed={}, built=["shop_web", "shop_cron"], platforms={}
+        release=release, deployed={}, built={"shop_web": "", "shop_cron": ""}, platforms={}
     )
     web = ServiceSpec(
         Name="shop_web", TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="a"))
@@ -148,7 +148,7 @@ def test_refusal_says_how_a_preview_gets_a_job(labels, remedy):
 
 def test_promoted_image_is_not_said_to_have_a_changed_source():
     release = RunningRelease(Stack="test", ClusterID="", Images={"db": BUILT})
-    choice = ImageChoice(release=release, deployed={}, built=["shop_db"], platforms={})
+    choice = ImageChoice(release=release, deployed={}, built={"shop_db": ""}, platforms={})
     spec = ServiceSpec(
         Name="shop_db", TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="db"))
     )
@@ -157,3 +157,34 @@ def test_promoted_image_is_not_said_to_have_a_changed_source():
 
     deployed = DeployedBuild(Digest="", Label=db.Labels["skep.built-from"], Platforms=[])
     assert explain_build(None, deployed) == "its source cannot be compared with a promoted image"
+
+
+@pytest.mark.parametrize(
+    ("label", "differences"),
+    [
+        ('["key",{"context":"1","target":"2"}]', {}),
+        (
+            '["key",{"context":"1","target":"3","args.URL":"4"}]',
+            {"shop_db": ["args.URL", "target"]},
+        ),
+        ('["other key",{"context":"1","target":"2"}]', {"shop_db": []}),
+        ("", {"shop_db": []}),
+    ],
+)
+@pytest.mark.parametrize("derived", [[], ["shop_db"]])
+def test_build_with_other_or_unknown_settings_is_named(label, differences, derived):
+    image = replace(BUILT, Labels={**BUILT.Labels, "skep.built-with": label})
+    choice = ImageChoice(
+        release=RunningRelease(Stack="test", ClusterID="", Images={"db": image}),
+        deployed={},
+        built={"shop_db": '["key",{"context":"1","target":"2"}]'},
+        platforms={},
+        derived=derived,
+    )
+    template = TaskSpec(ContainerSpec=ContainerSpec(Image="shop-db"))
+
+    choice.pin_services(
+        StackSpec(Name="shop", Services=[ServiceSpec(Name="shop_db", TaskTemplate=template)])
+    )
+
+    assert choice.differences == differences

@@ -34,6 +34,18 @@ def test_preview_is_removed_by_the_managers_and_what_stays_is_named(capsys) -> N
     assert "node node1 was down" in output.err
 
 
+def test_unfinished_copy_is_not_said_to_stay(capsys) -> None:
+    container = {"Mounts": [{"Type": "volume", "Source": "shop_rows"}]}
+    spec = {"Name": "shop_db", "TaskTemplate": {"ContainerSpec": container}}
+    service = 200, [{"ID": "s", "Spec": spec}]
+    volume = {"Name": "shop_rows", "Target": "/", "IsReadOnly": False, "Placement": "home"}
+    volume |= {"Home": "node1", "Nodes": [], "NodeCount": 0, "IsUnfilled": True}
+    volumes = 200, {"Volumes": [volume], "Hazards": []}
+
+    assert remove(service, volumes, service, (200, {}), *[NONE] * 6) == 0
+    assert capsys.readouterr().out.splitlines()[1:] == ["Discarding the unfinished copy shop_rows"]
+
+
 def test_missing_stack_is_no_error(capsys) -> None:
     assert remove(NONE, NOT_FOUND, NONE) == 0
     assert tuple(capsys.readouterr()) == ("", "Nothing found in stack: shop\n")

@@ -24,10 +24,20 @@ def load(folder):
     for name in ("production.yaml", "staging.yaml", "preview.yaml", "staging.env"):
         folder.write(name, "")
 
-    def load(name, text, *, head=DECLARATIONS, shell=None, stored=None, options=None, **overlays):
+    def load(
+        name,
+        text,
+        *,
+        head=DECLARATIONS,
+        shell=None,
+        stored=None,
+        options=None,
+        defaults=StackDefaults.V0_6,
+        **overlays,
+    ):
         for overlay, content in overlays.items():
             folder.write(f"{overlay}.yaml", content)
-        settings = StackSettings(Defaults=StackDefaults.V0_5, IsNew=not stored, Environment=stored)
+        settings = StackSettings(Defaults=defaults, IsNew=not stored, Environment=stored)
         return folder.load(
             head + text,
             shell,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.api.types.environments import StackEnvironment
 from skep.client.builds.source import read_source
 from skep.client.compose.core.report import ComposeError
 from tests.unit.skep.client.compose.environments.conftest import DECLARATIONS, web
@@ -74,3 +75,11 @@ def test_invalid_overlay_stops_no_more_important_environment(load, folder, fault
     assert str(folder.path / "staging.env") in loaded.private.value_files
     with pytest.raises(ComposeError, match="shared with the environment staging"):
         load("pr-1", web())
+
+
+def test_preview_whose_ttl_is_deleted_is_said_to_expire(load):
+    stored = StackEnvironment(Name="staging", TTL=10**9)
+
+    [warning] = load("staging", web(), stored=stored).warnings
+
+    assert "has no `ttl`, but stack shop-staging is a preview and still expires" in warning

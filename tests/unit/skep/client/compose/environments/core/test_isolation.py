@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.api.types.stacks import StackDefaults
 from skep.client.compose.core.report import ComposeError
 from tests.unit.skep.client.compose.environments.conftest import web
 
@@ -49,10 +50,31 @@ SHAREABLE = {
     "secret key": secret("external: true"),
     "command of secret key": secret("command: [pass, shop]"),
     "value of the variable KEY": secret("environment: KEY"),
-    "Vault path kv/shop": secret("driver: vault, x-skep: {vault: {path: kv/shop}}"),
+    "setting skep.vault.path of secret key": secret(
+        "driver: vault, x-skep: {vault: {path: kv/shop}}"
+    ),
     "skep.backup.schedule of volume data": volume("x-skep: {backup: {schedule: 0 3 * * *}}"),
-    "backup repository s3": web("x-skep: {backup: {repository: s3}}"),
+    "setting skep.backup.repository of service web": web("x-skep: {backup: {repository: s3}}"),
 }
+# Release 0.5.0 has let environments inherit these.
+OUTSIDE = {
+    "setting remote of volume data": volume("driver: rclone, driver_opts: {remote: 's3:shop'}"),
+    "setting id of volume data": volume("driver: cloud, driver_opts: {id: '17', size: 1G}"),
+    "setting item of secret key": secret("driver: plugin, labels: {item: shop}"),
+    "setting skep.vault.role of secret key": secret("driver: vault, driver_opts: {role: shop}"),
+    "setting parent of network default": web("", "networks: {default: {driver_opts: {parent: a}}}"),
+    "setting caddy of service web": web("labels: {caddy: shop.test}"),
+    "setting address of service web": web("logging: {driver: gelf, options: {address: logs}}"),
+    "setting extra_hosts of service web": web("extra_hosts: ['db:10.0.0.5']"),
+    "setting network_mode of service web": web("network_mode: host"),
+    "setting skep.notify of service web": web("x-skep: {notify: 'https://chat.test/a'}"),
+    "setting skep.depends_on of service web": web("x-skep: {depends_on: 'shop_db:healthy'}"),
+    "nodes' path /srv": web("volumes: ['/srv:/s:ro']"),
+    "nodes' path /run/docker.sock": web("volumes: [/run/docker.sock:/run/docker.sock]"),
+    "volumes of group:fast": web("volumes: [{type: cluster, source: 'group:fast', target: /d}]"),
+    "config site": web("configs: [site]", "configs: {site: {external: true}}"),
+}
+SHAREABLE |= OUTSIDE
 SHELL = {"KEY": "hunter2"}
 
 
@@ -70,6 +92,44 @@ def test_inherited_resource_is_refused_except_in_the_main_environment(load, fold
 
     folder.write("production.env", "")
     assert load("production", text, shell=SHELL).spec.Name == "shop"
+
+
+@pytest.mark.parametrize("noun", EXCLUSIVE | SHAREABLE)
+def test_older_defaults_refuse_what_they_refused_and_warn_of_the_rest(load, noun):
+    text, options = (EXCLUSIVE | SHAREABLE)[noun], {"shell": SHELL, "defaults": StackDefaults.V0_5}
+
+    if noun in OUTSIDE:
+        assert f"would share the {noun}" in "".join(load("staging", text, **options).warnings)
+    else:
+        with pytest.raises(ComposeError, match=f"(?m)^(?!warning).*share the {noun}"):
+            load("staging", text, **options)
+
+
+@pytest.mark.parametrize(
+    ("text", "overlay", "noun"),
+    [
+        (
+            volume("driver: rclone, driver_opts: {remote: a, cache: b}"),
+            "volumes: {data: {driver_opts: {cache: c}}}",
+            "setting remote",
+        ),
+        (web("extra_hosts: ['db:10.0.0.5']"), web("extra_hosts: ['db:10.0.1.5']"), "extra_hosts"),
+    ],
+)
+def test_overlay_that_changes_a_neighbor_shares_nothing(load, text, overlay, noun):
+    with pytest.raises(ComposeError, match=noun):
+        load("staging", text, staging=overlay)
+
+
+def test_shared_network_may_have_services_of_one_name_but_no_tasks(load):
+    def join(hostname):
+        return web(f"hostname: '{hostname}'\n    networks: [proxy]", network)
+
+    network = "networks: {proxy: {external: true}}"
+
+    assert load("pr-1", join("{{.Service.Name}}"), preview=network).warnings == ()
+    with pytest.raises(ComposeError, match="task's name front on the network proxy"):
+        load("pr-1", join("front"), preview=network)
 
 
 @pytest.mark.parametrize("noun", EXCLUSIVE)
@@ -92,7 +152,16 @@ def test_own_overlay_shares_a_resource_deliberately(load, noun):
     [
         (volume("name: data-$SKEP_ENV"), ""),
         (volume("name: '{{.Service.Name}}-{{.Task.Slot}}'"), ""),
-        (web("volumes: [./nginx.conf:/etc/nginx.conf, /etc/localtime:/t, '/srv:/s:ro']"), ""),
+        (web("volumes: [./nginx.conf:/etc/nginx.conf, /etc/localtime:/t]"), ""),
+        (volume("driver: rclone, driver_opts: {remote: $SKEP_ENV, cache-time: 5m}"), ""),
+        (volume("driver_opts: {type: tmpfs, device: tmpfs, o: size=1m}"), ""),
+        (secret("driver: generate, driver_opts: {length: '20'}"), ""),
+        (web("logging: {options: {max-size: 10m, max-file: '3'}}"), ""),
+        (web("labels: {traefik.enable: 'true', org.opencontainers.image.title: shop}"), ""),
+        (http("host: $SKEP_ENV.test, certificate: acme"), ""),
+        (web("x-skep: {depends_on: 'db: healthy'}", "  db: {image: db}"), ""),
+        (web("x-skep: {notify: 'https://chat.test'}"), web("x-skep: {notify: 'off'}")),
+        (web("extra_hosts: ['db:10.0.0.5']"), web("extra_hosts: !override ['db:10.0.1.5']")),
         (web("ports: ['80']"), ""),
         (web("ports: ['${PORT:?}:80']"), ""),
         (http("host: [$DOMAIN]"), ""),
