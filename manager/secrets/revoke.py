@@ -19,7 +19,7 @@ from manager.secrets.core.revocations import (
     map_secret_values,
 )
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
-from manager.secrets.core.variables import join_variable_names
+from manager.secrets.core.variables import join_variable_names, may_show_name
 from manager.secrets.core.versions import remove_version
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
@@ -41,7 +41,7 @@ from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
-from skep.api.labels.table.secrets import SEALED
+from skep.api.labels.table.secrets import SEALED, SealedForm
 from skep.api.types.contents import RevokedVersion, RevokeResponse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -68,7 +68,8 @@ def _revoke(
             return RevokeResponse()
         raise NotFound(f"secret {name} has no version {number}: see `skep secret history {name}`")
     subject = f"version {number} of secret {name}"
-    values, warnings = _select_values(tx, target, subject)
+    names, warnings = _select_values(tx, target, subject)
+    values = names.keys()
     copies = _list_copies(tx, target, values)
     if users := sorted({*_iter_users(tx, copies), *_iter_plain_users(tx, target, values)}):
         raise Conflict(
@@ -82,15 +83,20 @@ def _revoke(
     ]
     _erase(tx, copies, values)
     erased = [RevokedVersion(get_original_name(v), v.records[-1].number) for v in copies]
-    return RevokeResponse(Erased=erased, Warnings=warnings)
+    variables = sorted(filter(may_show_name, {*names.values()}))
+    if SEALED.find(target.spec.Labels) is SealedForm.VARIABLES and not any(names.values()):
+        warnings.append("no replaced variable looks like a credential, so each value may return")
+    return RevokeResponse(Erased=erased, Variables=variables, Warnings=warnings)
 
 
 def _has_number(version: Secret | Revocation, number: int) -> bool:
     return any(record.number == number for record in version.records)
 
 
-def _select_values(tx: Transaction, target: Secret, subject: str) -> tuple[set[bytes], list[str]]:
-    """Return the values to revoke, and a warning of those that the current version still has."""
+def _select_values(
+    tx: Transaction, target: Secret, subject: str
+) -> tuple[dict[bytes, str], list[str]]:
+    """Return the values to revoke, with their variables, and a warning of those that must stay."""
     name = get_original_name(target)
     if not target.spec.Data:
         raise Conflict(f"{subject} has no stored value: revoke the tasks' values at their source")
@@ -100,14 +106,13 @@ def _select_values(tx: Transaction, target: Secret, subject: str) -> tuple[set[b
         raise Conflict(
             f"{subject} has the present value: first replace it with `skep secret rotate {name}`"
         )
-    is_sealed = SEALED.is_set(target.spec.Labels)
-    values = map_secret_values(target.spec.Data, only_credentials=not is_sealed).keys()
-    kept = {present[value] for value in values & present.keys()}
+    values = map_secret_values(target.spec.Data)
+    kept = {present[value] for value in values.keys() & present.keys()}
     warning = (
         "not revoked, because the current version has the same value: "
         f"{join_variable_names(sorted(kept - {''})) or 'a password'}. Rotate and revoke again"
     )
-    return values - present.keys(), [warning] if kept else []
+    return {v: name for v, name in values.items() if v not in present}, [warning] if kept else []
 
 
 def _list_copies(tx: Transaction, target: Secret, values: Set[bytes]) -> list[Secret]:

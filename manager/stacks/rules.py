@@ -93,6 +93,7 @@ class StackRules:
     # Credentials
     keeps_secrets = _by_defaults(v0_4.KEPT_SECRETS)
     keeps_variables = _by_defaults(v0_5.KEPT_VARIABLES)
+    applies_sealed_files = _by_defaults(v0_6.APPLIED_SEALED_FILES)
     warns_only_of_facts = _by_defaults(v0_6.GUESSED_CREDENTIALS)
     restores_settings_in_secrets = _by_defaults(v0_5.ENV_SECRET_SETTINGS)
     refuses_stale_variables = _by_defaults_or_level(v0_5.STALE_VARIABLES)

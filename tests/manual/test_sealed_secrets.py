@@ -138,11 +138,15 @@ def test_database_follows_a_sealed_password_and_no_reverted_one(swarm):
     run("echo first | skep secret seal db_password; cp db.sealed first; skep deploy")
     run("echo second | skep secret seal db_password; skep deploy")
     assert list_accepted() == ["second"]
-    run("skep rollback; cp first db.sealed; skep deploy")
+    run("skep rollback; cp first db.sealed")
+    assert "has a replaced credential" in run("skep deploy", 1)
     assert list_accepted() == ["second"]
-    run("echo third | skep secret rotate postgres_db_password -; skep deploy")
+    run("echo third | skep secret rotate postgres_db_password -")
+    assert "has a replaced credential" in run("skep deploy", 1)
     assert list_accepted() == ["third"]
-    assert "outdated" not in run("echo third | skep secret seal db_password; skep deploy")
+    assert "replaced credential" not in run(
+        "echo third | skep secret seal db_password; skep deploy"
+    )
 
 
 def test_restored_cluster_opens_the_lines_whose_key_its_backup_has(swarm):

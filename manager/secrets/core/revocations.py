@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Collection, Sequence
 
 from manager.orchestrator.core.kept_variables import map_variables
-from manager.secrets.core.variables import join_variable_names, list_secret_values, parse_or_empty
+from manager.secrets.core.variables import join_variable_names, parse_or_empty
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.core.value_digests import compute_digest
@@ -22,22 +22,13 @@ from skep.api.errors import Conflict
 from skep.api.types.services import ServiceSpec
 
 
-def map_secret_values(data: bytes, *, only_credentials: bool = False) -> dict[bytes, str]:
-    """Map a secret's content, and each secret value in it, to its variable's name or to "".
-
-    only_credentials:  omit the variables that are neither clear credentials nor clear settings.
-    """
+def map_secret_values(data: bytes) -> dict[bytes, str]:
+    """Map a secret's content, and each credential in it, to its variable's name or to ""."""
     if not data:
         return {}
     content = data.strip()
     line = "" if b"\n" in content else content.decode(errors="replace")
-    variables = parse_or_empty(data).items()
-    others = {
-        text.strip().encode(): name
-        for name, value in (() if only_credentials else variables)
-        for text in list_secret_values(name, value)
-    }
-    return others | {content: ""} | _map_credentials([("", line), *variables])
+    return {content: ""} | _map_credentials([("", line), *parse_or_empty(data).items()])
 
 
 def map_plain_values(spec: ServiceSpec) -> dict[bytes, str]:
@@ -64,7 +55,9 @@ def list_revocations(view: View | Transaction, stack: str) -> list[Revocation]:
 def reject_revoked_data(tx: Transaction, stack: str, data: bytes) -> None:
     """Reject a secret's content if it has a revoked value. Errors: Conflict."""
     if revocations := list_revocations(tx, stack):
-        _reject(revocations, map_secret_values(data))
+        # Release 0.5.0 also revoked the other lines of a sealed file, and that cannot be undone.
+        lines = {f"{n}={value}".strip().encode(): n for n, value in parse_or_empty(data).items()}
+        _reject(revocations, lines | map_secret_values(data))
 
 
 def has_revoked_data(tx: Transaction, stack: str, data: bytes) -> bool:

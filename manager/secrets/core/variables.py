@@ -7,7 +7,7 @@ Comparisons return only variable names, never values.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from manager.orchestrator.core.database_passwords import list_password_variables
@@ -196,24 +196,30 @@ def list_secret_values(name: str, value: str) -> list[str]:
     return [] if is_setting(name, value) else list_credentials(name, value) or [f"{name}={value}"]
 
 
-def list_replaced_values(old: bytes, new: bytes, *, is_rotation: bool) -> set[str]:
+def list_replaced_values(
+    before: Mapping[str, str], after: Mapping[str, str], *, is_rotation: bool
+) -> set[str]:
     """Return the `list_secret_values` of an env file that its next version has replaced.
 
     A rotation exists to replace credentials, so it needs no other evidence of them.
     """
-    after = parse_or_empty(new)
     return {
         text
-        for name, value in parse_or_empty(old).items() - after.items()
+        for name, value in before.items() - after.items()
         if is_rotation or (name in after and list_credentials(name, value))
         for text in list_secret_values(name, value)
         if text not in list_secret_values(name, after.get(name, ""))
     }
 
 
+def may_show_name(variable: str) -> bool:
+    """Return whether a variable's name is too conventional to be a part of a secret's data."""
+    return _CONVENTIONAL_NAME.fullmatch(variable) is not None
+
+
 def join_variable_names(names: list[str]) -> str:
     """Format variable names for a message, omitting any that could be secret data."""
-    shown = [name for name in names if _CONVENTIONAL_NAME.fullmatch(name)][:_MAX_LISTED_NAMES]
+    shown = [*filter(may_show_name, names)][:_MAX_LISTED_NAMES]
     others = len(names) - len(shown)
     return ", ".join([*shown, f"{others} not named here"] if others else shown)
 

@@ -201,14 +201,15 @@ def _list_replaced_values(version: Secret, versions: Sequence[Secret]) -> set[st
     record, successor = min(later, key=lambda item: item[0].number)
     if record.cause is Cause.ROLLBACK:
         return set()
-    # A user seals a value because it is secret, so a new line counts like a rotation.
-    is_rotation = record.cause is not Cause.STACK_DEPLOY or SEALED.is_set(successor.spec.Labels)
-    is_rotation = is_rotation or any(
+    is_rotation = record.cause is not Cause.STACK_DEPLOY or any(
         value.is_rotated and number < value.number < record.number  # it was removed first
         for other in versions
         for value in other.removed_values
     )
-    return list_replaced_values(version.spec.Data, successor.spec.Data, is_rotation=is_rotation)
+    before, after = parse_or_empty(version.spec.Data), parse_or_empty(successor.spec.Data)
+    if SEALED.is_set(successor.spec.Labels):  # a removed line may be back, with a new value
+        after = parse_or_empty(versions[-1].spec.Data) | after
+    return list_replaced_values(before, after, is_rotation=is_rotation)
 
 
 def merge_removed_values(

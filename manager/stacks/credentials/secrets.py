@@ -38,7 +38,6 @@ from manager.state.queries.secret_versions import (
     get_number,
     get_original_name,
     list_older_versions,
-    list_versions,
 )
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
@@ -49,9 +48,9 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
 
 DATABASE_HINT = "change it in the server too, unless that is a declared database"
+SEALED_REMEDY = "seal the present value, or take its line from Git"
 
 _PLAIN_REMEDY = "put the present value into the file, or declare the secret `external`"
-_SEALED_REMEDY = "seal the present value, or take its line from Git"
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
@@ -61,6 +60,8 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     """
     tx, name = changeset.tx, current.spec.Name
     is_sealed = SEALED.is_set(spec.Labels)
+    if is_sealed and changeset.rules.applies_sealed_files:
+        return spec
     is_stack_file_value = (
         spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     )
@@ -68,7 +69,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         find_superseded_version(tx.secrets, current, spec.Data) if is_stack_file_value else 0
     )
     if not stale_version:
-        if is_stack_file_value:
+        if is_stack_file_value and not is_sealed:
             _reject_stale_variables(changeset, current, spec)
         return spec
     is_protected = (
@@ -84,28 +85,12 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         f"secret {name}",
         f"the file's value is outdated and is not deployed: it matches version {stale_version}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
-        f"{_SEALED_REMEDY if is_sealed else _PLAIN_REMEDY}. {way_back}",
+        f"{SEALED_REMEDY if is_sealed else _PLAIN_REMEDY}. {way_back}",
     )
     if current.spec.Driver is not None:  # keep the current labels, which configure the driver
         return current.spec
     labels = inherit_labels(spec.Labels, current.spec.Labels)
     return replace(current.spec, Labels=labels)
-
-
-def reject_stale_return(changeset: Changeset, spec: SecretSpec) -> None:
-    """Reject a pruned sealed secret that returns with an outdated value. Errors: Conflict."""
-    if not SEALED.is_set(spec.Labels) or not _refuses_stale_file(changeset):
-        return
-    rows = changeset.tx.secrets
-    for last in list_versions(rows, spec.Name)[-1:]:
-        if changeset.owns(last.spec.Labels) and (
-            find_superseded_version(rows, last, spec.Data)
-            or list_reverted_variables(rows, last, spec.Data)
-        ):
-            raise Conflict(
-                "its file has a value that was replaced before the secret was removed: seal the "
-                "present value, or add --restore-secrets to return to the old one"
-            )
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
@@ -123,13 +108,20 @@ def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnap
     )
 
 
-def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> None:
-    """Remark on a change of a secret's value. Call this before the change is written."""
+def add_secret_hazard(
+    changeset: Changeset, current: Secret, new: Secret, *, is_sealed_file: bool
+) -> None:
+    """Remark on a change of a secret's value. Call this before the change is written.
+
+    is_sealed_file:  the value is from a sealed file, whose earlier values sealed.py judges.
+    """
     tx, name = changeset.tx, current.spec.Name
     if current.spec.Data and current.spec.Data == new.spec.Data:
         return
     number = get_number(tx.secrets, current)
-    may_be_stale = new.spec.Data and not _changes_only_settings(changeset, current, new.spec.Data)
+    if _changes_only_settings(changeset, current, new.spec.Data):
+        return
+    may_be_stale = new.spec.Data and not (is_sealed_file and changeset.rules.applies_sealed_files)
     if earlier_version := may_be_stale and find_superseded_version(
         tx.secrets, current, new.spec.Data
     ):
@@ -144,7 +136,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             remedy += (
                 f"; a deploy with {changeset.rules.defaults_flag} makes that the stack's default"
             )
-        elif _has_rotation_failed(changeset, current, new.spec.Data):
+        elif has_rotation_failed(changeset, current, new.spec.Data):
             message = (
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
@@ -165,8 +157,8 @@ def _describe_new_value(changeset: Changeset, current: Secret, new: Secret) -> R
         if has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
     ]
     consumer = f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
-    is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
-    names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
+    has_variables = is_env_file(tx, current) and current.spec.Data and new.spec.Data
+    names = list_changed_variables(current.spec.Data, new.spec.Data) if has_variables else []
     variables_note = f" (variables: {join_variable_names(names)})" if names else ""
     message = f"its value changes{variables_note}, and {consumer} may still have the old one"
     remedy = f"if it is a password, {DATABASE_HINT}"
@@ -176,22 +168,17 @@ def _describe_new_value(changeset: Changeset, current: Secret, new: Secret) -> R
 
 
 def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretSpec) -> None:
-    """Reject an env file that has both new edits and credentials from before a rotation."""
-    tx, data, form = changeset.tx, spec.Data, SEALED.find(spec.Labels)
-    if data == current.spec.Data or not _refuses_stale_file(changeset):
-        return
-    if not (form is SealedForm.VARIABLES or _is_env_file(tx, current)):
+    """Reject a plain env file that has both new edits and credentials from before a rotation."""
+    tx, data = changeset.tx, spec.Data
+    decision = decide(Evidence.VALID, changeset.restores_secrets, can_keep=False)
+    if data == current.spec.Data or decision is not Decision.REFUSE or not is_env_file(tx, current):
         return
     older = list_older_versions(tx.secrets, current.spec.Name)
     names = list_reverted_variables(tx.secrets, current, data)
-    for version in older:
-        if names and _has_rotation_failed(changeset, current, version.spec.Data):
-            # A sealed file may return only to the values that the services still run with.
-            changed = list_changed_variables(version.spec.Data, data) if form else []
-            names = [name for name in names if name in changed]
-    if names:
-        reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
-    if names and not form and not changeset.rules.refuses_stale_variables:
+    if not names or any(has_rotation_failed(changeset, current, v.spec.Data) for v in older):
+        return
+    reject_revoked_data(tx, changeset.stack, data)  # no flag brings such a value back
+    if not changeset.rules.refuses_stale_variables:
         certain = list_reverted_credentials(older, current, data)
         if guessed := [name for name in names if name not in certain]:
             warning = (
@@ -202,10 +189,10 @@ def _reject_stale_variables(changeset: Changeset, current: Secret, spec: SecretS
             changeset.remarks.append(Remark.warning("", warning))
         names = [name for name in names if name in certain]
     if names:
-        remedy = _SEALED_REMEDY if form else "put the present values into the file"
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): "
-            f"{remedy}, or add --restore-secrets to return to the old ones"
+            "put the present values into the file, or add --restore-secrets to return to the old "
+            "ones"
         )
 
 
@@ -214,7 +201,7 @@ def _changes_only_settings(changeset: Changeset, current: Secret, data: bytes) -
     return (
         changeset.rules.restores_settings_in_secrets
         and changeset.restores_secrets is None
-        and _is_env_file(changeset.tx, current)
+        and is_env_file(changeset.tx, current)
         and differs_only_in_settings(current.spec.Data, data)
     )
 
@@ -223,10 +210,11 @@ def _is_database_password(tx: Transaction, current: Secret) -> bool:
     """Return whether a declared database reads a secret. checks/passwords.py judges those."""
     specs = (s.spec for s in _list_consumers(tx, current) if list_managed_passwords(s.spec))
     is_source = any(current.id in list_password_ids(s.TaskTemplate, s.Labels) for s in specs)
-    return is_source and not _is_env_file(tx, current)
+    return is_source and not is_env_file(tx, current)
 
 
-def _is_env_file(tx: Transaction, current: Secret) -> bool:
+def is_env_file(tx: Transaction, current: Secret) -> bool:
+    """Return whether a secret is known to consist of variables."""
     return SEALED.find(current.spec.Labels) is SealedForm.VARIABLES or any(
         source.name == current.spec.Name
         for service in _list_consumers(tx, current)
@@ -238,13 +226,9 @@ def _decide(changeset: Changeset, current: Secret, data: bytes, *, is_protected:
     """Decide between a secret and its earlier data. `is_protected`: a rotation counts as valid."""
     is_valid = is_protected and not (
         _changes_only_settings(changeset, current, data)
-        or _has_rotation_failed(changeset, current, data)
+        or has_rotation_failed(changeset, current, data)
     )
     return decide(Evidence.VALID if is_valid else Evidence.SUSPECT, changeset.restores_secrets)
-
-
-def _refuses_stale_file(changeset: Changeset) -> bool:
-    return decide(Evidence.VALID, changeset.restores_secrets, can_keep=False) is Decision.REFUSE
 
 
 def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
@@ -289,7 +273,7 @@ def _keep_registry_auth(changeset: Changeset, saved: SavedService) -> SavedServi
     return replace(saved, registry_auth=service.registry_auth) if is_same else saved
 
 
-def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> bool:
+def has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> bool:
     """Return whether the last rotation failed: all services kept or reverted to `data`."""
     tx = changeset.tx
 

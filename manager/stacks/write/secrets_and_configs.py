@@ -16,11 +16,8 @@ from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.sources import find_source
 from manager.stacks.core.changeset import Changeset
-from manager.stacks.credentials.secrets import (
-    add_secret_hazard,
-    keep_rotated_value,
-    reject_stale_return,
-)
+from manager.stacks.credentials.sealed import review_sealed_file
+from manager.stacks.credentials.secrets import add_secret_hazard, keep_rotated_value
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
@@ -35,7 +32,7 @@ from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.check import check_labels, normalize_labels
 from skep.api.labels.row import LabelScope
-from skep.api.labels.table.secrets import ROTATE
+from skep.api.labels.table.secrets import ROTATE, SEALED
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import FieldChange
@@ -60,7 +57,8 @@ def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], sp
         spec = keep_rotated_value(changeset, current, spec)
     if current is None and isinstance(spec, SecretSpec):
         reject_revoked_data(changeset.tx, changeset.stack, spec.Data)
-        reject_stale_return(changeset, spec)
+    if isinstance(spec, SecretSpec):
+        review_sealed_file(changeset, spec)
     kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
@@ -138,7 +136,8 @@ def _set_current_version(
         if (current is None or version.id not in rows) and not survives_rollback:
             changeset.created_ids.append(version.id)
         if isinstance(current, Secret) and isinstance(version, Secret):
-            add_secret_hazard(changeset, current, version)
+            is_sealed_file = cause is Cause.STACK_DEPLOY and SEALED.is_set(labels)
+            add_secret_hazard(changeset, current, version, is_sealed_file=is_sealed_file)
         make_current(changeset.tx, table, version, labels, author=changeset.author, cause=cause)
         fields += [] if current is None else [_DATA_CHANGE]
     elif fields:

@@ -194,7 +194,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.contents": {
         "RotateResponse": classify("ID Services Jobs AlreadyRefusing", Warnings=MESSAGE),
         "RevokedVersion": classify("Name"),
-        "RevokeResponse": classify(Warnings=MESSAGE),
+        "RevokeResponse": classify("Variables", Warnings=MESSAGE),
         "PlannedUpdate": classify("Service Strategy"),
         "RotationPlan": classify(Warnings=MESSAGE),
         "ServiceRotation": classify("Service", Message=MESSAGE),

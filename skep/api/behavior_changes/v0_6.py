@@ -205,6 +205,19 @@ GUESSED_CREDENTIALS: Final = _stack_default(
     "has a hazard",
     "has at most a note",
 )
+APPLIED_SEALED_FILES: Final = _stack_default(
+    "a deploy whose sealed file equals an earlier version",
+    "keeps the present value with a warning, and exits with 0",
+    "applies the file, or stops at a blocking hazard if a replaced credential returns",
+)
+SEALED_SETTINGS: Final = BehaviorChange(
+    "a variable of a sealed file that is no credential, such as `DB_USER`",
+    "is revoked with its version, and an edited file with its earlier value is refused",
+    "is not revoked, and may return unless `skep secret rotate` has replaced it",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
 SCALING_DURING_UPDATES: Final = _gated(
     "`docker service scale` during a rolling update",
     "starts a new update, whose rollback returns to the running update's spec and the old count",

@@ -76,9 +76,13 @@ class RevokedVersion(Struct, frozen=True):
 
 
 class RevokeResponse(Struct, frozen=True, kw_only=True):
-    """The result of a revocation. Erased is empty if the version was already revoked."""
+    """The result of a revocation. Erased is empty if the version was already revoked.
+
+    Variables: the variables whose credentials are refused from now on, besides the whole content.
+    """
 
     Erased: list[RevokedVersion] = []
+    Variables: list[str] = []
     Warnings: list[str] = []
 
 

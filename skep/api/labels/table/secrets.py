@@ -174,8 +174,7 @@ SEALED: Final = Label(
     since="0.5.0",
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
-    help="`skep stack deploy` sets it to the form of the secret's sealed file. Each changed "
-    "variable then counts as rotated.",
+    help="`skep stack deploy` sets it to the form of the secret's sealed file.",
 )
 EXPIRES: Final = Label(
     name="skep.expires",

@@ -30,14 +30,19 @@ def _revoke(args: argparse.Namespace) -> None:
     result = connect(args).post(path, RevokeResponse, body=body)
     lines = [f"Version {item.Version} of {item.Name} is revoked." for item in result.Erased]
     lines = lines or [f"Version {args.number} of {args.name} was already revoked."]
+    if result.Variables:
+        names = ", ".join(result.Variables)
+        lines.append(
+            f"The credentials in {names} are refused from now on. Other values may return."
+        )
     print_object(args, result, [] if args.quiet else [*lines, _REMINDER])
     print_warnings(result.Warnings)
 
 
 REVOKE = Command(
-    description="Erase a leaked version of a secret, and refuse its value from now on. This cannot "
-    "be undone. Rollbacks get the newest version in its place.\n\nRotate the secret first: the "
-    "command exits with 1 while a service uses the value.",
+    description="Erase a leaked version of a secret, and refuse its content and its credentials "
+    "from now on. This cannot be undone. Rollbacks get the newest version in its place.\n\n"
+    "Rotate the secret first: the command exits with 1 while a service uses the value.",
     examples=("skep secret revoke db-password 3",),
     add_arguments=_add_arguments,
     run=with_name_hint("secret", _revoke),

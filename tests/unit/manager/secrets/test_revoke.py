@@ -4,7 +4,9 @@ from contextlib import closing
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
+from manager.secrets.core.revocations import compute_digests
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
 from manager.secrets.queries import list_history
@@ -155,10 +157,22 @@ def test_all_files_with_a_leaked_variable_are_erased_and_its_neighbours_stay_usa
     response = revoke(teams, 2)
 
     assert teams.secrets == {b"PAT=fresh\nTOKEN=same\nMODE=b": True}
+    assert response.Variables == ["PAT"]
     assert "has the same value: TOKEN." in response.Warnings[0]
     set_variable(teams, "MODE", b"a")
     with pytest.raises(Conflict, match="the value of PAT was revoked"):
         set_variable(teams, "PAT", b"leaked")
+
+
+def test_line_that_release_0_5_has_revoked_stays_refused(teams):
+    leak(teams)
+    revoke(teams)
+    [stored] = teams.view.revocations
+    stored = replace(stored, digests=compute_digests(stored.id, [b"DOOR=sesame"]))
+    teams.call(teams.env.store.update(lambda tx: tx.revocations.update(stored)))
+
+    with pytest.raises(Conflict, match="the value of DOOR was revoked"):
+        teams.rotate("alice", "shop_key", b"A=1\nDOOR='sesame'")
 
 
 @pytest.mark.parametrize(

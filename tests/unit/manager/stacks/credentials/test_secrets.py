@@ -414,7 +414,7 @@ def test_old_file_of_variables_with_a_new_line_does_not_undo_a_rotation(shop: Sh
     shop.deploy(stack(web, key=b"DB_PASSWORD=leaked\nMODE=a"))
     shop.deploy(stack(web, key=b"DB_PASSWORD=fresh\nMODE=b"))
     old, updated = (
-        stack(web, key=b"DB_PASSWORD=%s\nMODE=a\nNEW=1" % v) for v in (b"leaked", b"fresh")
+        stack(web, key=b"DB_PASSWORD=%s\nMODE=a\nNEW=x" % v) for v in (b"leaked", b"fresh")
     )
 
     [error], note = shop.plan(old).Errors, shop.plan(updated).Notes[0]
