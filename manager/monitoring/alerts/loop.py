@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, StatelessController, run_controller
+from manager.monitoring.alerts.core.messages import to_public_message
 from manager.monitoring.alerts.core.queue import OVERFLOW_KEY, advance, is_idle
 from manager.monitoring.alerts.core.tracker import ProblemTracker
 from manager.monitoring.alerts.core.webhooks import (
@@ -96,6 +97,7 @@ class AlertLoop(StatelessController):
 
     def _plan(self, view: View, tracker: ProblemTracker) -> Iterator[Change[None]]:
         router, now_ns = WebhookRouter(view), self._store.now_ns()
+        describe = partial(to_public_message, view)
         problems: defaultdict[str, dict[str, Finding]] = defaultdict(dict)
         for key, finding in tracker.confirmed.items():
             for webhook_id in router.route(finding):
@@ -111,7 +113,7 @@ class AlertLoop(StatelessController):
                 if alert.key != OVERFLOW_KEY
                 and tracker.has_ended(alert, is_certain=self._is_certain(view, alert))
             }
-            update = partial(_advance, webhook, problems[webhook.id], ended_keys, now_ns)
+            update = partial(_advance, webhook, problems[webhook.id], ended_keys, describe, now_ns)
             new = update(queue)
             if new != queue and (webhook.id in view.alert_queues or not is_idle(new)):
                 yield partial(_store, webhook.id, update)
@@ -128,10 +130,12 @@ def _advance(
     webhook: Webhook,
     problems: Mapping[str, Finding],
     ended_keys: set[str],
+    describe: Callable[[Finding], str],
     now_ns: int,
     queue: AlertQueue,
 ) -> AlertQueue:
-    return advance(replace(queue, service_id=webhook.service_id), problems, ended_keys, now_ns)
+    queue = replace(queue, service_id=webhook.service_id)
+    return advance(queue, problems, ended_keys, describe, now_ns)
 
 
 def _store(queue_id: str, update: Callable[[AlertQueue], AlertQueue], tx: Transaction) -> None:

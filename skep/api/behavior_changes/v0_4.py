@@ -325,9 +325,8 @@ KEPT_FORCE_UPDATE: Final = _stack_default(
 )
 CAREFUL_PLANS: Final = _stack_default(
     "a stack's plan",
-    "shows all values, and does not warn of an unchanged service that is down",
-    "hides values from env files, warns of that service, and its ID covers the specs of new "
-    "services",
+    "does not warn of an unchanged service that is down",
+    "warns of that service, and its ID covers the specs of new services",
 )
 CHECKOUT_COMMITS: Final = _stack_default(
     "a stack's revision",

@@ -25,6 +25,14 @@ COMPOSE_KEYS_IN_PLANS: Final = _stack_default(
     "have the compose file's keys, such as `environment.KEY`; new secrets, configs or networks "
     "share a line",
 )
+PRIVATE_VALUES: Final = BehaviorChange(
+    "a variable, a command, an option or a label with free text, in a plan or a notification",
+    "is shown, unless it looks like a credential or comes from an env file",
+    "is `(hidden)`, also in JSON; a plan shows it with `--show-values`",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
 RUNNING_TASKS_IN_PS: Final = _stack_default(
     "`skep ps`",
     "lists stopped tasks too, and only ports in host mode",

@@ -20,6 +20,11 @@ Release: TypeAlias = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0
 
 PREFIX: Final = "skep."
 _MAX_QUOTED_LENGTH: Final = 100
+_PUBLIC_KINDS: Final = frozenset(
+    {"switch", "choice", "signal", "integer", "number", "percentage", "quantity", "rate", "size"}
+    | {"duration", "date", "cron", "schedule"}
+)
+"""The types that leave no room for a user's own text."""
 
 
 class LabelScope(StrEnum):
@@ -93,7 +98,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     replaces_tasks:  the label is part of the task template, so a change replaces tasks (tasks.py).
     may_be_empty:    an empty value is treated as unset.
     is_raw:          quotes and spaces around the value are part of it.
-    is_sensitive:    the value may contain a password, so errors do not quote it.
+    is_public:       its text holds only names, so plans, errors and notifications may show it.
     is_internal:     Skep sets the label itself.
     """
 
@@ -111,7 +116,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     replaces_tasks: bool = False
     may_be_empty: bool = False
     is_raw: bool = False
-    is_sensitive: bool = False
+    is_public: bool = False
     is_internal: bool = False
 
     def __str__(self) -> str:
@@ -121,6 +126,15 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     def prefix(self) -> str:
         """The name without its user-defined suffix."""
         return self.name.removesuffix("NAME")
+
+    @property
+    def has_public_values(self) -> bool:
+        """Whether the row or its type is listed as public."""
+        return self.is_public or self.type.kind in _PUBLIC_KINDS
+
+    def may_show(self, text: str) -> bool:
+        """Return whether a value is public: a keyword, or a valid value of a public label."""
+        return text in self.type.words or (self.has_public_values and self.accepts(text))
 
     @cached_property
     def default_value(self) -> T:
@@ -173,7 +187,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         try:
             return self.type.parse(text)
         except ValueError as error:
-            quoted = "" if self.is_sensitive else f", not {text[:_MAX_QUOTED_LENGTH]!r}"
+            quoted = f", not {text[:_MAX_QUOTED_LENGTH]!r}" if self.has_public_values else ""
             raise self.error(str(error) or f"write {self.type.hint}{quoted}") from None
 
     def is_set(self, labels: Labels) -> bool:

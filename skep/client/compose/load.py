@@ -44,7 +44,7 @@ from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.plan_notes import add_files_note, add_service_notes
-from skep.client.compose.core.private_values import PrivateValues
+from skep.client.compose.core.private_files import PrivateFiles
 from skep.client.compose.core.report import ComposeError, ComposeRequired, Dialect, Report
 from skep.client.compose.core.stack_spec import (
     convert_stack,
@@ -91,7 +91,7 @@ class LoadedStack:
     hazards: tuple[Hazard, ...] = ()
     project: StackProject | None = None
     commands: Mapping[str, SecretCommand] = field(default_factory=dict)
-    private: PrivateValues = field(default_factory=PrivateValues)
+    private: PrivateFiles = field(default_factory=PrivateFiles)
     builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
     notes: tuple[PlanNote, ...] = ()
     has_failover: bool = False

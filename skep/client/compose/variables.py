@@ -30,8 +30,6 @@ def load_variables(
         report.private.value_files.add(path)
         text = _read(path, referrer, files, report)
         loaded |= parse_dotenv(text, files.describe(path), overlay(base, loaded), report)
-    report.private.names.update(loaded)
-    report.private.values.update(loaded.values())
     return overlay(base, loaded)
 
 
@@ -57,7 +55,6 @@ def resolve_environment(
             if secrets:
                 resolved[files_key] = secrets
             loaded = _load_service_files(entries, visible, files, report)
-            report.private.names.update(loaded if key == "environment" else ())
             resolved[key] = merge_as_compose(loaded, service.get(key, Dictionary(service.location)))
     if "environment" in resolved:
         environment = resolved["environment"] = resolved["environment"].copy()

@@ -1,7 +1,7 @@
 """--markdown: write the result of a plan or a deploy as a comment for a pull request.
 
-A comment has more readers than a job's log, and no CI system masks it. So it omits the values of
-all free-text fields, and the text of errors, which may quote a file or a program's output.
+A comment has more readers than a job's log, and no CI system masks it. So it omits all private
+values, and the text of errors, which may quote a file or a program's output.
 """
 
 from __future__ import annotations
@@ -9,26 +9,23 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.access.redaction import HIDDEN, hide_changed_value, hide_in_text
 from skep.api.errors import SkepError
 from skep.api.labels.http import http_settings
-from skep.api.types.hazards import Hazard
+from skep.api.private_texts import hide_changes, hide_quotes, list_fields, list_private_texts
 from skep.api.types.stacks import (
     DeployState,
-    FieldChange,
     StackChange,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
     StackStatus,
 )
-from skep.client.compose.core.private_values import PrivateValues, contains_any, hide_values
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.deploy.environment_status import fetch_deployed_stack
 from skep.client.deploy.format import format_changes, format_plan, list_stopped_services
@@ -59,7 +56,6 @@ class CommentDraft:
     path: Path | None
     api: ApiClient | None = None
     request: StackDeployRequest | None = None
-    private: PrivateValues = field(default_factory=PrivateValues)
     result: StackPlan | StackDeployResponse | None = None
     is_building: bool = False
 
@@ -80,11 +76,9 @@ class CommentDraft:
         self.write(exit_code, None if exit_code == ExitCode.UNKNOWN else _fetch_status(self))
         return exit_code
 
-    def record_request(
-        self, api: ApiClient, request: StackDeployRequest, private: PrivateValues
-    ) -> None:
+    def record_request(self, api: ApiClient, request: StackDeployRequest) -> None:
         """Record the request, once the files are loaded."""
-        self.api, self.request, self.private = api, request, private
+        self.api, self.request = api, request
         self.write(ExitCode.UNKNOWN)
 
     def write(self, exit_code: int, status: StackStatus | None = None) -> None:
@@ -132,12 +126,12 @@ def _format_comment(
         yield "\n".join(f"- {fact}" for fact in _list_facts(request, hosts, status))
     if result is None:
         return
-    if hazards := [_format_hazard(hazard, draft.private) for hazard in result.Hazards]:
+    if hazards := [*_format_hazards(result, request)]:
         title = "**Hazards**" if any(hazard.Name for hazard in result.Hazards) else "**Warnings**"
         yield from (title, format_code_block(hazards, "text", _MAX_HAZARD_BYTES))
     if result.Warnings:
         yield "The job's log has warnings."
-    if lines := _format_public_changes(result, draft.private):
+    if lines := _format_public_changes(result):
         yield "**Changes**" if exit_code in _SUCCESSES else "**Requested changes**"
         yield format_code_block(lines, "diff", _MAX_CHANGE_BYTES)
     elif exit_code in _SUCCESSES:
@@ -200,19 +194,19 @@ def _list_facts(
         yield f"Failed tasks: {format_code(', '.join(task.Name for task in status.FailedTasks))}"
 
 
-def _format_hazard(hazard: Hazard, private: PrivateValues) -> str:
-    is_private = contains_any(hazard.Message, private.values)
-    message = HIDDEN if is_private else hide_in_text(hazard.Message)
-    return f"{hazard.Name or hazard.Kind}: {hazard.Object}: {message}"
+def _format_hazards(
+    result: StackPlan | StackDeployResponse, request: StackDeployRequest | None
+) -> Iterator[str]:
+    services = request.Spec.Services if request and result.Hazards else ()
+    changed = (field for change in result.Changes for field in change.Fields)
+    private_texts = list_private_texts([*list_fields(services), *changed])
+    for hazard in result.Hazards:
+        message = hide_quotes(hazard.Message, private_texts)
+        yield f"{hazard.Name or hazard.Kind}: {hazard.Object}: {message}"
 
 
-def _format_public_changes(
-    result: StackPlan | StackDeployResponse, private: PrivateValues
-) -> list[str]:
-    changes = [
-        _hide_credentials(_omit_details(change), private)
-        for change in hide_values(result.Changes, None)
-    ]
+def _format_public_changes(result: StackPlan | StackDeployResponse) -> list[str]:
+    changes = [*map(_omit_details, hide_changes(result.Changes))]
     if isinstance(result, StackPlan):
         return [*format_plan(replace(result, Changes=changes))]
     return [*format_changes(changes, result.Defaults)]
@@ -222,17 +216,3 @@ def _omit_details(change: StackChange) -> StackChange:
     """Omit the details of a secret, config or volume that is added or removed."""
     fields = (f for f in change.Fields if None not in (f.Old, f.New) or not _DETAIL.search(f.Path))
     return replace(change, Fields=[*fields])
-
-
-def _hide_credentials(change: StackChange, private: PrivateValues) -> StackChange:
-    """Hide the values of env files, and the values that a viewer may not see."""
-
-    def hide(diff: FieldChange) -> FieldChange:
-        is_private = contains_any(f"{diff.Old or ''} {diff.New or ''}", private.values)
-        old, new = (
-            text and (HIDDEN if is_private else hide_changed_value(text, diff))
-            for text in (diff.Old, diff.New)
-        )
-        return FieldChange(diff.Path, old, new)
-
-    return replace(change, Fields=[*map(hide, change.Fields)])

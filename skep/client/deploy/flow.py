@@ -52,7 +52,7 @@ def plan_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) ->
     """Print the changes that a deploy would make. Errors: SkepError if it would be refused."""
     prepared = prepare_deploy(api, options)
     request, loaded = prepared.request, prepared.loaded
-    comment.record_request(api, request, loaded.private)
+    comment.record_request(api, request)
     require_flag_support(api, options.flags_since_0_4)
     if options.fail_on_hazards:
         require_level_support(api, CompatibilityLevel.V0_5, "--fail-on-hazards")
@@ -80,7 +80,7 @@ def deploy_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) 
         PlanID=options.plan_id,
         Message=options.message,
     )
-    comment.record_request(api, request, prepared.loaded.private)
+    comment.record_request(api, request)
     sender = Sender(api, request.Spec.Name, options)
     request = _provide_images(sender, options, replace(prepared, request=request), comment)
 

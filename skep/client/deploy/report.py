@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.behavior_changes.v0_4 import CAREFUL_PLANS
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import SkepError
+from skep.api.private_texts import hide_changes
 from skep.api.types.hazards import format_accept_flags, list_unaccepted
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import (
@@ -18,7 +18,6 @@ from skep.api.types.stacks import (
     StackPlan,
     StackRollbackPlan,
 )
-from skep.client.compose.core.private_values import hide_values
 from skep.client.connection.api_client import ApiClient
 from skep.client.deploy.options import ChangeOptions, DeployOptions
 from skep.client.deploy.request import PreparedDeploy
@@ -42,17 +41,12 @@ def report_result(
     loaded: LoadedStack | None = None,
     accepted: Sequence[str] = (),
 ) -> _Result:
-    """Print the hazards and warnings; return the result with the files' hazards, and redacted.
-
-    The changes hide the values that may come from env files. Stacks with the defaults 0.3.0 are
-    exempt, since existing scripts may depend on the values.
-    """
+    """Print the hazards and warnings; return the result with the files' hazards, and redacted."""
     if not isinstance(result, StackRollbackPlan):
         hazards = merge_hazards(result.Hazards, loaded.hazards if loaded else ())
         result = replace(result, Hazards=hazards)
-    if not options.show_values and result.Defaults and result.Defaults.includes(CAREFUL_PLANS):
-        changes = hide_values(result.Changes, loaded.private if loaded else None)
-        result = replace(result, Changes=changes)
+    if not options.show_values:
+        result = replace(result, Changes=hide_changes(result.Changes))
     print_hazards(result.Hazards)
     if isinstance(result, StackDeployResponse):
         _report_unenforced(result, accepted)

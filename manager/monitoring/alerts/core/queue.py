@@ -8,13 +8,12 @@ failed └──┘ a minute later, for a day
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
 from manager.state.objects.alert import Alert, AlertEvent, AlertEventType, AlertQueue
-from skep.api.access.redaction import hide_in_text
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
@@ -33,9 +32,16 @@ OVERFLOW_KEY: Final = "cluster//too-many-problems"
 
 
 def advance(
-    queue: AlertQueue, problems: Mapping[str, Finding], ended_keys: Collection[str], now_ns: int
+    queue: AlertQueue,
+    problems: Mapping[str, Finding],
+    ended_keys: Collection[str],
+    describe: Callable[[Finding], str],
+    now_ns: int,
 ) -> AlertQueue:
-    """Return a queue that has the confirmed `problems`, and lacks the alerts that have ended."""
+    """Return a queue that has the confirmed `problems`, and lacks the alerts that have ended.
+
+    describe:  returns the message to send. It is slow, and so is called only for a new alert.
+    """
     alerts = {alert.key: alert for alert in queue.alerts}
     events = [
         AlertEvent(AlertEventType.RESOLVED, alerts.pop(key), now_ns)
@@ -50,7 +56,7 @@ def advance(
     for key in (event.alert.key for event in events):
         ended_ns[key] = [*ended_ns.get(key, ()), now_ns][-_RECURRING_ENDS:]
     recurring = {key for key, times_ns in ended_ns.items() if len(times_ns) == _RECURRING_ENDS}
-    events += _open_alerts(alerts, problems, recurring, now_ns)
+    events += _open_alerts(alerts, problems, recurring, describe, now_ns)
     waiting = [*queue.waiting, *events]
     queue = replace(
         queue,
@@ -71,6 +77,7 @@ def _open_alerts(
     alerts: dict[str, Alert],
     problems: Mapping[str, Finding],
     recurring: Collection[str],
+    describe: Callable[[Finding], str],
     now_ns: int,
 ) -> Iterator[AlertEvent]:
     """Add the new problems to `alerts`, and raise the warnings that have become errors."""
@@ -82,10 +89,14 @@ def _open_alerts(
             is_overflowing = True
         elif old is None:
             counts[finding.Level] += 1
-            alerts[key] = _build_alert(key, finding, now_ns, is_recurring=key in recurring)
+            alerts[key] = _build_alert(
+                key, finding, describe(finding), now_ns, is_recurring=key in recurring
+            )
             yield AlertEvent(AlertEventType.PROBLEM, alerts[key], now_ns)
         elif old.level == Level.WARNING and finding.Level is Level.ERROR:
-            alerts[key] = _build_alert(key, finding, old.since_ns, is_recurring=old.is_recurring)
+            alerts[key] = _build_alert(
+                key, finding, describe(finding), old.since_ns, is_recurring=old.is_recurring
+            )
             yield AlertEvent(AlertEventType.ESCALATED, alerts[key], now_ns)
     if is_overflowing and OVERFLOW_KEY not in alerts:
         alerts[OVERFLOW_KEY] = _build_overflow_alert(now_ns)
@@ -94,14 +105,16 @@ def _open_alerts(
         yield AlertEvent(AlertEventType.RESOLVED, alerts.pop(OVERFLOW_KEY), now_ns)
 
 
-def _build_alert(key: str, finding: Finding, since_ns: int, *, is_recurring: bool) -> Alert:
+def _build_alert(
+    key: str, finding: Finding, message: str, since_ns: int, *, is_recurring: bool
+) -> Alert:
     return Alert(
         key=key,
         kind=finding.Kind,
         name=finding.Name,
         level=finding.Level.value,
         reason=finding.Reason,
-        message=hide_in_text(finding.Message),
+        message=message,
         command=finding.Command,
         after=finding.After,
         since_ns=since_ns,

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Generic
 
+from msgspec.structs import replace
+
 from manager.rollouts.notifications.core.labels import Format, find_webhook_labels
 from manager.rollouts.notifications.core.queue import finish_notification, render
 from manager.state.core.query import View
@@ -14,8 +16,10 @@ from manager.state.core.table_types import T, Table
 from manager.state.core.tables import ROLLOUTS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Notification, Rollout
+from manager.state.queries.private_texts import collect_private_texts
 from manager.state.queries.releases import find_release
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER, Receiver
+from skep.api.private_texts import hide_quotes
 from skep.api.types.rollouts import RolloutResult
 
 
@@ -59,7 +63,13 @@ def _find_next(rollout: Rollout) -> PendingNotification | None:
     def render_head(view: View, body_format: Format) -> dict[str, object]:
         service = view.services.require(rollout.id)
         release = find_release(view, service, head.canary)
-        return render(body_format, service, head, find_result(view), release)
+        hide = partial(hide_quotes, private_texts=collect_private_texts(view, [service]))
+        if result := find_result(view):
+            checks = [replace(check, Message=hide(check.Message)) for check in result.Checks]
+            result = replace(result, Checks=checks)
+        return render(
+            body_format, service, replace(head, reason=hide(head.reason)), result, release
+        )
 
     return PendingNotification(
         state=head.state.value,

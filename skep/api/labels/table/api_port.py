@@ -65,6 +65,7 @@ TLS_NAMES: Final = Label(
     scopes=(LabelScope.SWARM, LabelScope.NODE),
     max_length=4096,
     may_be_empty=True,
+    is_public=True,
     help="Additional names and addresses for the certificates of all managers, or of one node.",
 )
 TLS_WORKERS: Final = Label(

@@ -169,7 +169,6 @@ AUTOSCALE_PROMETHEUS: Final = Label(
     access=Access.REQUESTS,
     needs=(_NEEDS_MAX, _NEEDS_QUERY),
     max_length=_MAX_LENGTH,
-    is_sensitive=True,
     help="The address of the Prometheus server that answers the query.",
 )
 _NEEDS_PROMETHEUS: Final = requires_opt_in(AUTOSCALE_PROMETHEUS, "the server's address")
@@ -181,6 +180,7 @@ AUTOSCALE_PROMETHEUS_SECRET: Final = Label(
     access=Access.REQUESTS,
     needs=(_NEEDS_MAX, _NEEDS_PROMETHEUS),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="A secret with credentials or a CA for the Prometheus server.",
 )
 AUTOSCALE_QUERY_TARGET: Final = Label(

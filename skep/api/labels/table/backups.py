@@ -89,7 +89,6 @@ def _define_command(
         needs=(*needs, IN_MOUNT),
         max_length=MAX_COMMAND_LENGTH,
         is_raw=True,
-        is_sensitive=True,
         help=help_text,
     )
 
@@ -117,6 +116,7 @@ BACKUP_REPOSITORY: Final = Label(
     default_note="the swarm's",
     needs=(IN_MOUNT,),
     may_be_empty=True,
+    is_public=True,
     help="The secret with the address and the credentials of a restic repository.",
 )
 BACKUP_KEEP: Final = Label(
@@ -137,6 +137,7 @@ BACKUP_KEEP: Final = Label(
     needs=(IN_MOUNT,),
     max_length=200,
     may_be_empty=True,
+    is_public=True,
     help="The snapshots to keep. Skep deletes the others.",
 )
 BACKUP_TIMEZONE: Final = Label(
@@ -150,6 +151,7 @@ BACKUP_TIMEZONE: Final = Label(
     default_note="the swarm's, if it has one",
     needs=(IN_MOUNT,),
     may_be_empty=True,
+    is_public=True,
     help="The time zone of backup schedules, and of the days that the retention counts.",
 )
 BACKUP_DUMP: Final = _define_command(

@@ -27,7 +27,6 @@ ACME_DIRECTORY: Final = Label(
     scopes=(LabelScope.SWARM,),
     default="https://acme-v02.api.letsencrypt.org/directory",
     may_be_empty=True,
-    is_sensitive=True,
     help="The directory URL of the ACME CA. Changing it reissues all certificates.",
 )
 ACME_EMAIL: Final = Label(
@@ -39,7 +38,6 @@ ACME_EMAIL: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The contact address for the ACME account.",
 )
 ACME_CA: Final = Label(
@@ -49,7 +47,6 @@ ACME_CA: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
-    is_sensitive=True,
     help="A secret or config with additional root certificates in PEM, for a private ACME CA.",
 )
 ACME_DNS: Final = Label(
@@ -59,7 +56,6 @@ ACME_DNS: Final = Label(
     since="0.5.0",
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The secret with the DNS zones, their credentials, and the wildcards to order.",
 )
 IDENTITY_ISSUER: Final = Label(
@@ -74,7 +70,6 @@ IDENTITY_ISSUER: Final = Label(
     scopes=(LabelScope.SWARM,),
     default_note="`urn:skep:` and the cluster's id",
     may_be_empty=True,
-    is_sensitive=True,
     help="The `iss` claim of the cluster's identity tokens.",
 )
 IDENTITY_KEY_ROTATION: Final = Label(
@@ -109,7 +104,6 @@ SSH_DESTINATION: Final = Label(
     scopes=(LabelScope.NODE,),
     max_length=400,
     may_be_empty=True,
-    is_sensitive=True,
     help="Where `skep node add`, `skep node rm` and `skep cluster upgrade` reach the node's "
     "machine over ssh.",
 )
@@ -121,5 +115,6 @@ REPLACED_AT: Final = Label(
     scopes=(LabelScope.NODE,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="The former address of a standalone manager that has been replaced.",
 )

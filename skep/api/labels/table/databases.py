@@ -62,6 +62,7 @@ DATABASE_PATH: Final = Label(
     needs=(requires_opt_in(DATABASE),),
     max_length=1000,
     replaces_tasks=True,
+    is_public=True,
     help="SQLite's file, or the folder with a server's data.",
 )
 FAILOVER: Final[Label[bool]] = Label(

@@ -136,6 +136,7 @@ HTTP_TARGET_PORT: Final = Label(
     access=Access.USER,
     needs=(Prerequisite("an overlay network, if the service has networks"),),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The ports on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )
 _NEEDS_PORT: Final = requires_opt_in(HTTP_TARGET_PORT, "the port on which the tasks speak HTTP")
@@ -147,6 +148,7 @@ HTTP_HOST: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The host names under which every node serves the service, on ports 80 and 443.",
 )
 HTTP_PREVIEW_HOST: Final = Label(
@@ -157,6 +159,7 @@ HTTP_PREVIEW_HOST: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="Host names that route to the new tasks during a rollout, and otherwise to the service.",
 )
 HTTP_CERTIFICATE: Final = Label(
@@ -180,7 +183,6 @@ HTTP_CERTIFICATE: Final = Label(
         ),
     ),
     max_length=_MAX_LENGTH,
-    is_sensitive=True,  # a private key may be pasted by mistake
     help="Serves the host names over HTTPS, with a certificate from an ACME CA or from secrets.",
 )
 HTTP_HTTPS_REDIRECT: Final = Label(
@@ -225,6 +227,7 @@ HTTP_TRUSTED_PROXIES: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The load balancers whose forwarding headers the gateway trusts.",
 )
 HTTP_DRAIN: Final = Label(

@@ -110,7 +110,6 @@ HTTP_BASIC_AUTH: Final = Label(
     since="0.4.0",
     access=Access.USER,
     needs=(_NEEDS_PORT, _NEEDS_GATEWAY),
-    is_sensitive=True,  # a password or its hash may be pasted by mistake
     help="Asks for a user name and password (HTTP basic authentication) from this secret.",
 )
 HTTP_ALLOW_PREFLIGHT: Final = Label(
@@ -135,6 +134,7 @@ HTTP_ALLOWED_ADDRESSES: Final = Label(
     default_note="all",
     needs=(_NEEDS_PORT, _NEEDS_GATEWAY),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The only clients that may reach the service. Others get 403.",
 )
 HTTP_REDIRECT_HOST: Final = Label(
@@ -148,6 +148,7 @@ HTTP_REDIRECT_HOST: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT, requires_opt_in(HTTP_HOST, "the names to which it redirects")),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="Host names that redirect to the service's first name, or to `TO`, with path and query.",
 )
 HTTP_STRIP_PREFIX: Final = Label(
@@ -191,6 +192,7 @@ HTTP_REMOVED_HEADERS: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The headers that the gateway removes from every response.",
 )
 HTTP_MAX_BODY_SIZE: Final = Label(
@@ -237,6 +239,7 @@ MAINTENANCE_PAGE: Final = Label(
     access=Access.USER,
     default_note="a built-in page",
     needs=(_NEEDS_PORT,),
+    is_public=True,
     help="The config that holds the maintenance page, in HTML or JSON.",
 )
 MAINTENANCE_TEXT: Final = Label(
@@ -264,6 +267,7 @@ MAINTENANCE_ALLOWED_ADDRESSES: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
+    is_public=True,
     help="The clients that still reach the service during maintenance.",
 )
 MAINTENANCE_RETRY_AFTER: Final = Label(

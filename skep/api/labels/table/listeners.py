@@ -46,6 +46,7 @@ GATEWAY_PROXY_PROTOCOL: Final = Label(
     scopes=(LabelScope.SWARM,),
     max_length=_MAX_LENGTH,
     may_be_empty=True,
+    is_public=True,
     help="The load balancers that must use the PROXY protocol on ports 80 and 443.",
 )
 GATEWAY_DEFAULT_HOST: Final = Label(
@@ -56,6 +57,7 @@ GATEWAY_DEFAULT_HOST: Final = Label(
     scopes=(LabelScope.SWARM,),
     max_length=_MAX_LENGTH,
     may_be_empty=True,
+    is_public=True,
     help="The host name whose services and certificate also serve all unknown names.",
 )
 GATEWAY_HEALTH_PATH: Final = Label(
@@ -66,6 +68,7 @@ GATEWAY_HEALTH_PATH: Final = Label(
     scopes=(LabelScope.SWARM,),
     max_length=200,
     may_be_empty=True,
+    is_public=True,
     help="The path at which each gateway answers 200, for names and addresses that no service has.",
 )
 GATEWAY_HTTPS_PORT: Final = Label(

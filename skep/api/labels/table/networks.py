@@ -130,6 +130,7 @@ PUBLISH_ADDRESS: Final = Label(
     ),
     max_length=4096,
     is_raw=True,
+    is_public=True,
     help="Publishes the ports only on these addresses or subnets of each node.",
 )
 DNS_EARLY: Final = Label(

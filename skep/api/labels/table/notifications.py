@@ -32,7 +32,6 @@ NOTIFY: Final = Label(
     default_note="on a service, the swarm's",
     max_length=4096,
     may_be_empty=True,
-    is_sensitive=True,
     help="The address to which notifications about rollouts are sent.",
 )
 NOTIFY_SECRET: Final = Label(
@@ -43,6 +42,7 @@ NOTIFY_SECRET: Final = Label(
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
     access=Access.REQUESTS,
     may_be_empty=True,
+    is_public=True,
     help="A secret with the address, credentials or a CA for notifications.",
 )
 NOTIFY_FORMAT: Final = Label(

@@ -76,6 +76,7 @@ HOST_DEVICES: Final = Label(
     access=Access.PRIVILEGE,
     needs=(Prerequisite(f"--generic-resource, if it lists {RESERVED_DEVICES}"),),
     replaces_tasks=True,
+    is_public=True,
     help="The host devices to add to the tasks, as with `docker run --device`.",
 )
 HOST_DEVICE_RULES: Final = Label(
@@ -88,6 +89,7 @@ HOST_DEVICE_RULES: Final = Label(
     since="0.3.0",
     access=Access.PRIVILEGE,
     replaces_tasks=True,
+    is_public=True,
     help="The devices that the tasks may open, as with `docker run --device-cgroup-rule`.",
 )
 HOST_GPUS: Final = Label(
@@ -101,6 +103,7 @@ HOST_GPUS: Final = Label(
     access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help="The GPUs to add to the tasks, as with `docker run --gpus`.",
 )
 HOST_NAMESPACES: Final = Label(
@@ -114,6 +117,7 @@ HOST_NAMESPACES: Final = Label(
     since="0.3.0",
     access=Access.PRIVILEGE,
     replaces_tasks=True,
+    is_public=True,
     help="The namespaces that the tasks share with their node, as with `docker run --pid=host`.",
 )
 HOST_SECURITY_OPTIONS: Final = Label(
@@ -129,6 +133,7 @@ HOST_SECURITY_OPTIONS: Final = Label(
     since="0.3.0",
     access=Access.PRIVILEGE,
     replaces_tasks=True,
+    is_public=True,
     help="The tasks' security options, as with `docker run --security-opt`.",
 )
 
@@ -140,6 +145,7 @@ SOCKET_ROLE: Final = Label(
     access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help="Mounts an API socket that is limited to this role, either built in or from the policy.",
 )
 SOCKET_SCOPE: Final = Label(
@@ -152,6 +158,7 @@ SOCKET_SCOPE: Final = Label(
     needs=(requires_opt_in(SOCKET_ROLE),),
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help="The scope in which the socket's role applies.",
 )
 SOCKET_PATH: Final = Label(
@@ -168,6 +175,7 @@ SOCKET_PATH: Final = Label(
     needs=(requires_opt_in(SOCKET_ROLE),),
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help="The socket's path in the container.",
 )
 
@@ -179,6 +187,7 @@ IDENTITY_AUDIENCE: Final = Label(
     access=Access.USER,
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help="Gives each task a JWT with this `aud` claim, which names its only intended recipient.",
 )
 IDENTITY_FILE: Final = Label(
@@ -194,6 +203,7 @@ IDENTITY_FILE: Final = Label(
     needs=(requires_opt_in(IDENTITY_AUDIENCE),),
     replaces_tasks=True,
     may_be_empty=True,
+    is_public=True,
     help=f"The name of the token's file in `{TOKEN_DIR}`.",
 )
 IDENTITY_LIFETIME: Final = Label(

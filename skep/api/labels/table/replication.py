@@ -52,7 +52,6 @@ def _define_probe(name: str, help_text: str, *needs: Prerequisite) -> Label[Memb
         max_length=MAX_COMMAND_LENGTH,
         replaces_tasks=True,
         is_raw=True,
-        is_sensitive=True,
         help=help_text,
     )
 
@@ -87,7 +86,6 @@ REPLICATION_SWITCHOVER: Final = Label(
     needs=(_IN_GROUP,),
     max_length=MAX_COMMAND_LENGTH,
     is_raw=True,
-    is_sensitive=True,
     help="A command that runs in the primary's task, and hands the role to the member in the slot "
     "`$SKEP_CANDIDATE_SLOT`, whose host name is `$SKEP_CANDIDATE`.",
 )

@@ -85,7 +85,6 @@ ROLLOUT_PROMETHEUS: Final = Label(
             is_required=False,
         ),
     ),
-    is_sensitive=True,
     help="The address of a Prometheus server that the managers can reach.",
 )
 _NEEDS_PROMETHEUS: Final[Prerequisite] = _unless_rolling(
@@ -98,6 +97,7 @@ ROLLOUT_PROMETHEUS_SECRET: Final = Label(
     since="0.3.0",
     access=Access.REQUESTS,
     needs=(NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
+    is_public=True,
     help="A secret with credentials or a CA for the Prometheus server.",
 )
 ROLLOUT_CHECK: Final[Label[str]] = Label(
@@ -116,7 +116,6 @@ ROLLOUT_WEBHOOK: Final = Label(
     since="0.2.0",
     access=Access.REQUESTS,
     needs=(NEEDS_STRATEGY,),
-    is_sensitive=True,
     help="The URL of a webhook that approves or rejects the rollout.",
 )
 ROLLOUT_WEBHOOK_SECRET: Final = Label(
@@ -129,6 +128,7 @@ ROLLOUT_WEBHOOK_SECRET: Final = Label(
         NEEDS_STRATEGY,
         _unless_rolling(requires_opt_in(ROLLOUT_WEBHOOK, "the server's address")),
     ),
+    is_public=True,
     help="A secret with credentials or a CA for the webhook.",
 )
 ROLLOUT_MAX_FAILED_CHECKS: Final = Label(
@@ -175,5 +175,6 @@ ROLLOUT_SMOKE: Final = Label(
     since="0.2.0",
     access=Access.USER,
     needs=(NEEDS_STRATEGY,),
+    is_public=True,
     help="A job that must complete before the new tasks get traffic.",
 )

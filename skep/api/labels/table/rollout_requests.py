@@ -135,6 +135,7 @@ ROLLOUT_STICKY: Final = Label(
     access=Access.USER,
     default_note="only a page's assets stay on its version",
     needs=_NEEDS_HTTP_ROLLOUT,
+    is_public=True,
     help=(
         "Keeps each user on one version, using Skep's cookie or your own cookie or header. "
         "`false` shares every request, and sets no cookie."
@@ -151,6 +152,7 @@ ROLLOUT_COMPARE: Final = Label(
     access=Access.USER,
     default="errors,latency,statuses",
     needs=_NEEDS_HTTP_ROLLOUT,
+    is_public=True,
     help="The metrics on which the new tasks are compared with the old ones.",
 )
 ROLLOUT_MAX_ERRORS: Final = Label(
@@ -177,6 +179,7 @@ ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
     since="0.3.0",
     access=Access.USER,
     needs=_NEEDS_HTTP_ROLLOUT,
+    is_public=True,
     help="Limits on percentiles of the new tasks' latency, such as `p50:100ms,p99:1s`.",
 )
 ROLLOUT_MIN_REQUESTS: Final = Label(

@@ -96,6 +96,7 @@ ROLLOUT_STEPS: Final = Label(
     default="10:5m,50:5m,100",
     default_note="for blue-green `100`",
     needs=(NEEDS_STRATEGY,),
+    is_public=True,
     help="The percentages of traffic for the new version, each with a duration, or with `pause` "
     "to wait for a promotion.",
 )

@@ -163,6 +163,7 @@ VERSION_OF: Final = Label(
     scopes=(LabelScope.SECRET,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="The name of the secret or config that an older version belongs to.",
 )
 SEALED: Final = Label(
@@ -250,6 +251,7 @@ GENERATE_TIMEZONE: Final = Label(
     access=Access.USER,
     default="UTC",
     needs=(_NEEDS_GENERATOR, Prerequisite(f"a cron expression in {GENERATE_RENEW}")),
+    is_public=True,
     help=f"The time zone of a cron expression in `{GENERATE_RENEW}`.",
 )
 
@@ -299,7 +301,6 @@ SECRET_VARIABLE: Final = Label(
     since="0.3.0",
     access=Access.USER,
     replaces_tasks=True,
-    is_sensitive=True,  # a user may paste the secret itself by mistake
     help="Sets the environment variable NAME to the content of a secret or config.",
 )
 SECRET_ENV_FILES: Final = Label(
@@ -312,6 +313,5 @@ SECRET_ENV_FILES: Final = Label(
     since="0.4.0",
     access=Access.USER,
     replaces_tasks=True,
-    is_sensitive=True,
     help="Secrets or configs in the form of a `.env` file, whose lines become variables.",
 )

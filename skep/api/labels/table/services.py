@@ -174,6 +174,7 @@ SCHEDULE_TIMEZONE: Final = Label(
     access=Access.USER,
     default="UTC",
     needs=(requires_opt_in(SCHEDULE),),
+    is_public=True,
     help="The time zone of the schedule.",
 )
 SCHEDULE_OVERLAP: Final = Label(
@@ -204,6 +205,7 @@ DEPENDS_ON: Final = Label(
     access=Access.USER,
     max_length=MAX_DEPENDENCIES_LENGTH,
     is_raw=True,
+    is_public=True,
     help="The services that must be `started`, `healthy` (the default) or `complete` before new "
     "tasks start. They are also updated first.",
 )
@@ -319,7 +321,6 @@ MOVE_FLUSH: Final = Label(
     needs=(Prerequisite("a volume that `skep volume move` can move"),),
     max_length=MAX_COMMAND_LENGTH,
     is_raw=True,
-    is_sensitive=True,
     help="A command that makes the task flush its buffered data, such as a checkpoint. A move "
     "runs it before each copy of the live volume, which shortens the downtime.",
 )
@@ -354,6 +355,7 @@ SHARED_FOLDERS: Final = Label(
     since="0.5.0",
     access=Access.USER,
     needs=(Prerequisite("a writable bind mount at each path"),),
+    is_public=True,
     help="The bind mounts that several tasks and stacks may write to, as `skep.volume=shared` "
     "declares for a volume. Running tasks keep the value with which they started.",
 )
@@ -365,6 +367,7 @@ VOLUME_CLAIM: Final = Label(
     scopes=(LabelScope.VOLUME,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="The claim that pins the volume to its node. `docker volume prune` keeps such volumes.",
 )
 VOLUME_STAGING: Final = Label(
@@ -375,6 +378,7 @@ VOLUME_STAGING: Final = Label(
     scopes=(LabelScope.VOLUME,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="The move or restore that prepares data in this volume, and deletes it if it fails.",
 )
 VOLUME_BACKGROUND: Final = Label(
@@ -385,6 +389,7 @@ VOLUME_BACKGROUND: Final = Label(
     scopes=(LabelScope.VOLUME,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="Marks a staging volume whose operation leaves a larger part of the disk free.",
 )
 VOLUME_COPY_OF: Final = Label(
@@ -395,6 +400,7 @@ VOLUME_COPY_OF: Final = Label(
     scopes=(LabelScope.VOLUME,),
     is_raw=True,
     is_internal=True,
+    is_public=True,
     help="The volume that had this data before a move or a restore. `docker volume prune` keeps "
     "such copies, and `skep volume prune` deletes them.",
 )
@@ -425,6 +431,7 @@ BUILT_FROM: Final = Label(
     since="0.4.0",
     access=Access.USER,
     is_raw=True,
+    is_public=True,
     help="`skep stack deploy` sets it, and skips the service's build while it matches the source.",
 )
 BUILT_DATABASE: Final = Label(
@@ -434,6 +441,7 @@ BUILT_DATABASE: Final = Label(
     since="0.5.0",
     access=Access.USER,
     is_raw=True,
+    is_public=True,
     help="`skep stack deploy` sets it if the Dockerfile extends a database server. The service "
     "then counts as that database.",
 )
@@ -444,6 +452,7 @@ BUILT_FILES: Final = Label(
     since="0.5.0",
     access=Access.USER,
     is_raw=True,
+    is_public=True,
     help="`skep stack deploy` records the built image's files under each volume, and warns if "
     "they change.",
 )
@@ -454,6 +463,7 @@ BUILT_ON: Final = Label(
     since="0.5.0",
     access=Access.USER,
     is_raw=True,
+    is_public=True,
     help="The database image that a failover member was built on. A promotion sets this label.",
 )
 BUILT_WITH: Final = Label(
@@ -481,6 +491,7 @@ VOLUME_FROM_IMAGE: Final = Label(
         ),
     ),
     is_raw=True,
+    is_public=True,
     help="Renews the volume with each release: its mounts show the files of this service's "
     "image, read-only.",
 )

@@ -43,7 +43,6 @@ VAULT_ADDRESS: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
-    is_sensitive=True,
     help="Vault's URL. With `http://`, secrets are sent unencrypted.",
 )
 _NEEDS_ADDRESS: Final = requires_opt_in(VAULT_ADDRESS, is_required=False)
@@ -56,7 +55,6 @@ VAULT_CA: Final = Label(
     default_note="the system's CAs",
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
-    is_sensitive=True,
     help="A config or secret with the CA certificates that verify Vault, in PEM.",
 )
 VAULT_NAMESPACE: Final = Label(
@@ -67,7 +65,6 @@ VAULT_NAMESPACE: Final = Label(
     scopes=(LabelScope.SWARM,),
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
-    is_sensitive=True,
     help="A namespace of Vault Enterprise or OpenBao.",
 )
 VAULT_AUTH_PATH: Final = Label(
@@ -79,7 +76,6 @@ VAULT_AUTH_PATH: Final = Label(
     default="jwt",
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The mount path of Vault's JWT auth method.",
 )
 VAULT_SYNC_ROLE: Final = Label(
@@ -91,7 +87,6 @@ VAULT_SYNC_ROLE: Final = Label(
     default="skep-sync",
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The Vault role that the leader logs in with to read synced secrets.",
 )
 _NEEDS_DRIVER: Final = Prerequisite("--driver vault")
@@ -105,7 +100,6 @@ VAULT_ROLE: Final = Label(
     default_note="on the swarm `skep-task`; on a secret, the swarm's",
     needs=(Prerequisite("--driver vault, if it is on a secret"),),
     may_be_empty=True,
-    is_sensitive=True,
     help="On the swarm, the Vault role that tasks log in with for leased secrets. On a secret, the "
     "role for that secret.",
 )
@@ -118,7 +112,6 @@ VAULT_PATH: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The value's path in Vault's API. The suffix `?version=3` pins a KV version.",
 )
 VAULT_MODE: Final = Label(
@@ -131,7 +124,6 @@ VAULT_MODE: Final = Label(
     default="synced",
     needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The leader copies a synced secret; a node fetches a leased secret for each task.",
 )
 VAULT_FIELD: Final = Label(
@@ -144,7 +136,6 @@ VAULT_FIELD: Final = Label(
     default_note="all fields, as JSON",
     needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
-    is_sensitive=True,
     help="The field whose value is the secret's content.",
 )
 VAULT_TEMPLATE: Final = Label(
@@ -196,6 +187,5 @@ VAULT_PARAM: Final = Label(
     needs=(_NEEDS_DRIVER, _NEEDS_LEASE),
     max_length=_MAX_VALUE_LENGTH,
     is_raw=True,
-    is_sensitive=True,
     help="A request parameter for a leased secret. With parameters, the request is a write.",
 )

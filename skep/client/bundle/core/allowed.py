@@ -92,7 +92,7 @@ def is_plain_attribute(key: str) -> bool:
 
 def is_plain_label(key: str, value: str) -> bool:
     """Return whether a label is one of Docker's or Skep's, and its type leaves no free text."""
-    if (row := find_label(key)) is None or row.is_sensitive:
+    if (row := find_label(key)) is None or not row.has_public_values:
         return key in _PLAIN_LABELS
     if row.type.kind == "switch":
         return value.lower() in (*ON_WORDS, *OFF_WORDS, *row.type.words)

@@ -193,7 +193,7 @@ def _add_show_values_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--show-values",
         action="store_true",
-        help="also print values that may come from .env or env_file (never secrets)",
+        help="also print variables, commands and other private values (never secrets)",
     )
 
 

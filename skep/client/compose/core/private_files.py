@@ -6,10 +6,10 @@ import re
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Final
 
 from skep.client.compose.core.env_secrets import SecretCommand
-from skep.client.compose.core.private_values import PrivateValues
 from skep.client.compose.core.values import Section
 
 # The application may need the script that prints a secret, as with `python manage.py`.
@@ -18,7 +18,19 @@ _PROGRAM: Final = re.compile(
 )
 
 
-def record_private_files(document: Section, private: PrivateValues) -> None:
+@dataclass(slots=True)
+class PrivateFiles:
+    """The files that were found while a project was loaded. Some may not exist.
+
+    secret_files:  the files of the secrets of every compose file that was read.
+    value_files:   `.env`, the env files, and the paths in secrets' commands.
+    """
+
+    secret_files: set[str] = field(default_factory=set)
+    value_files: set[str] = field(default_factory=set)
+
+
+def record_private_files(document: Section, private: PrivateFiles) -> None:
     """Record a document's files before an override or a profile can drop their entries."""
     for secret in _list_sections(document, "secrets"):
         if path := secret.get("file") or secret.get("sealed"):

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
-from skep.client.compose.core.private_values import PrivateValues
+from skep.client.compose.core.private_files import PrivateFiles
 
 MAX_VALUES: Final = 200_000
 CHARACTERS_PER_VALUE: Final = 100  # a long string counts as several values
@@ -79,7 +79,7 @@ class Report:
         self.included_env_files: list[tuple[str, Location]] = []
         self.hazards: list[Hazard] = []
         self.notes: list[PlanNote] = []
-        self.private = PrivateValues()
+        self.private = PrivateFiles()
         self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}

@@ -14,10 +14,11 @@ from manager.rollouts.notifications.loop import NotificationLoop
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from skep.api.errors import InvalidArgument
+from skep.api.types.containers import Mount
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.stateful.cluster import Cluster
-from tests.stateful.specs import KINDS
+from tests.stateful.specs import KINDS, with_container
 
 RECEIVER = "http://receiver"
 TEAM = "http://team"
@@ -301,6 +302,21 @@ def test_removed_service_ends_its_problem_through_another_of_its_stack(cluster):
     cluster.show()
 
     assert cluster.list_events(TEAM) == [("problem", name), ("resolved", name)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "prefix"),
+    [("service", "web", ""), ("stack", "shop", "web.1: "), ("volume", "rows", "")],
+)
+def test_message_lacks_the_private_values_of_its_services(cluster, kind, name, prefix):
+    mounts = [Mount(Type="volume", Source="rows", Target="/rows")]
+    spec = with_container(KINDS["plain"], Env=["DOOR=sesame-4711"], Mounts=mounts)
+    cluster.call(create_service(cluster.env, replace(spec, Name="web")))
+    cluster.subscribe()
+
+    cluster.show(finding(name=name, kind=kind, message=f"{prefix}cannot use sesame-4711"))
+
+    assert cluster.list_events(field="Message") == [("problem", f"{prefix}cannot use (hidden)")]
 
 
 def test_slack_gets_escaped_text_without_credentials_or_output(cluster):

@@ -20,6 +20,7 @@ from skep.api.cluster_errors import InvalidSpec, UsedByServices
 from skep.api.errors import InvalidArgument, Unavailable
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.rollouts.harness import (
+    ANALYSED,
     images,
     rollout,
     rollout_spec,
@@ -90,6 +91,21 @@ async def test_final_notification_has_the_statistics(form: str) -> None:
             assert body["Sides"] == to_builtins([stable, canary])
         else:
             assert f"\ncanary: {canary.Requests} requests, 0 failed, p99 " in body["text"]
+
+
+async def test_reason_lacks_the_private_values_that_it_quotes() -> None:
+    async with service_cluster() as cluster:
+        cluster.metrics_provider.is_down = True
+        service_id = await start_rollout(cluster, **ANALYSED, notify=RECEIVER)
+
+        def is_reported() -> bool:
+            cluster.advance(5)
+            return any("(hidden): connection refused" in r for (r,) in received(cluster, "Reason"))
+
+        await cluster.settle(is_reported)
+
+        assert ANALYSED["prometheus"] in rollout(cluster, service_id).reason
+        assert ANALYSED["prometheus"] not in repr(cluster.metrics_provider.notifications)
 
 
 async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollout() -> None:

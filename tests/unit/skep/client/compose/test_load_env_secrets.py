@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
-from skep.api.field_changes import diff_values
-from skep.api.types.stacks import FieldChange, StackChange
-from skep.client.compose.core.private_values import HIDDEN, hide_values
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.secret_commands import run_secret_commands
 from tests.unit.skep.client.compose.conftest import (
-    compose_file,
     get_container,
     get_service,
     stack_file,
@@ -106,45 +100,3 @@ def test_command_beside_a_file_is_refused(folder):
     folder.write("app.env", "A=1")
 
     assert "cannot be combined" in folder.load_error(with_command("x\n    file: app.env"))
-
-
-@pytest.mark.parametrize(
-    ("path", "old", "new", "is_hidden"),
-    [
-        (f"{CONTAINER}.Env.FROM_FILE", "a", "b", True),
-        (f"{CONTAINER}.Env.URL", "db://old@db", 'db://s3 "cret@db', True),
-        (f"{CONTAINER}.Env.REMOVED", "a", None, True),
-        (f"{CONTAINER}.Env.API_TOKEN", "a", "b", True),
-        (f"{CONTAINER}.Args", '["old"]', json.dumps(["--pass", "s3", '"cret']), True),
-        (f"{CONTAINER}.Healthcheck.Test", '["old"]', '["ping -a 42"]', True),
-        ("Labels.proxy.auth", "old", "user:42", True),
-        (f"{CONTAINER}.Env.LOG_LEVEL", "info", "debug", False),
-        (f"{CONTAINER}.Args", '["--port=420"]', '["--port=421"]', False),
-        (f"{CONTAINER}.Image", "app:41", "app:42", False),
-        ("Labels.com.docker.stack.image", "app:41", "app:42", False),
-        ("Mode.Replicated.Replicas", "1", "42", False),
-    ],
-)
-def test_values_of_files_of_variables_are_hidden(folder, path, old, new, is_hidden):
-    folder.write(".env", "PW='s3 \"cret'\nPIN=42\nEMPTY=")
-    folder.write("app.env", "FROM_FILE=b")
-    private = folder.load(compose_file("env_file: app.env")).private
-    change = StackChange(
-        Kind="service", Name="a", Action="update", Fields=[FieldChange(path, old, new)]
-    )
-
-    [shown] = hide_values([change], private)
-
-    expected = (HIDDEN, new and HIDDEN) if is_hidden else (old, new)
-    assert shown.Fields == [FieldChange(path, *expected)]
-
-
-@pytest.mark.parametrize(("label", "shown"), [("schedule", "@hourly"), ("dump", HIDDEN)])
-def test_rollback_shows_a_volumes_backup_labels_except_commands(label, shown):
-    mount = {"Target": "/data", "VolumeOptions": {"Labels": {f"skep.backup.{label}": "@hourly"}}}
-    old = {"TaskTemplate": {"ContainerSpec": {"Mounts": [mount]}}}
-    change = StackChange(Kind="service", Name="a", Action="update", Fields=diff_values(old, {}))
-
-    [result] = hide_values([change], None)
-
-    assert [field.Old for field in result.Fields if label in field.Path] == [shown]

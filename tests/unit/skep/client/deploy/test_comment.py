@@ -32,7 +32,9 @@ def hazard(message):
 def test_deploy_has_its_address_expiry_hazards_and_changes(daemon):
     daemon.responses["/stacks/shop"]["Environment"] = ENVIRONMENT
     daemon.responses["/stacks/shop/deploy"] |= {
-        "Changes": [change({f"{CONTAINER}.Image": "web:2", "Secrets[a].File.Mode": "292"})],
+        "Changes": [
+            change({f"{CONTAINER}.Image": "web:2", f"{CONTAINER}.Secrets[a].File.Mode": "292"})
+        ],
         "Hazards": [hazard("it has no volume")],
     }
 
@@ -138,6 +140,7 @@ def test_bad_path_stops_the_deploy_before_any_request(daemon, capsys):
 
 def test_private_values_are_hidden_even_with_show_values(daemon):
     Path(".env").write_text("KEY=swordfish\n")
+    Path("compose.yaml").write_text("services: {web: {image: web, command: [serve, '--key=$KEY']}}")
     paths = (f"{CONTAINER}.Env.TIER", f"{CONTAINER}.Args", "Labels.team", "Labels.skep.notify")
     daemon.responses["/stacks/shop/deploy"] |= {
         "Changes": [change(dict.fromkeys(paths, "hunter2") | {"Hostname": "swordfish"})],
