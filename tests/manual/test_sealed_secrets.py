@@ -89,7 +89,7 @@ def test_checkout_deploys_without_plain_values(swarm):
     assert "has no changes" in run("skep deploy --env production")
     assert run(f"skep exec --environment production web {READ}").endswith(VALUES)
     refusal = run("cp old/* production; skep plan --env production", 1)
-    assert re.search(r"production/settings.sealed:1: the key \w+ is retired", refusal)
+    assert re.search(r"production/settings.sealed:3: the key \w+ is retired", refusal)
     case.answers.append(run("cat production/*; skep stack history shop"))
     assert case.find_leaks() == []
 

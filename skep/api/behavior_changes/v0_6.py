@@ -226,6 +226,14 @@ SEALED_SETTINGS: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+SEALED_SOURCES: Final = BehaviorChange(
+    "a plain file in a build context, after `skep secret seal` has read it",
+    "reaches the image",
+    "is named in a comment of the sealed file, and left out with a warning",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
 SCALING_DURING_UPDATES: Final = _gated(
     "`docker service scale` during a rolling update",
     "starts a new update, whose rollback returns to the running update's spec and the old count",

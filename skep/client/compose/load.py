@@ -44,8 +44,13 @@ from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.plan_notes import add_files_note, add_service_notes
-from skep.client.compose.core.private_files import PrivateFiles
-from skep.client.compose.core.report import ComposeError, ComposeRequired, Dialect, Report
+from skep.client.compose.core.report import (
+    ComposeError,
+    ComposeRequired,
+    Dialect,
+    PrivateFiles,
+    Report,
+)
 from skep.client.compose.core.stack_spec import (
     convert_stack,
     iterate_file_references,
@@ -178,6 +183,7 @@ class MergedProject:
     paths: Sequence[str]
     files: Files
     name: str
+    directory: PurePath
     selection: Selection | None = None
 
 
@@ -203,7 +209,8 @@ def merge_project(
     merged = _merge_files(request, report)
     report.check()
     model = select_profiles(merged.model, merged.profiles)[0]
-    return MergedProject(model, merged.paths, files, merged.name, request.selection)
+    directory = merged.scope.directory
+    return MergedProject(model, merged.paths, files, merged.name, directory, request.selection)
 
 
 def _find_name(request: LoadRequest) -> str:

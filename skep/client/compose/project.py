@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import Mapping, Sequence
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any, Final
 
 from skep.client.compose.core.merge import merge_as_compose, merge_as_docker
-from skep.client.compose.core.private_files import record_private_files
+from skep.client.compose.core.private_files import list_sealed_files, record_private_files
 from skep.client.compose.core.readers import LABEL_BLOCK
 from skep.client.compose.core.report import (
     CHARACTERS_PER_VALUE,
@@ -18,8 +19,9 @@ from skep.client.compose.core.report import (
     Report,
 )
 from skep.client.compose.core.schema import OBJECT_KINDS, read_document
+from skep.client.compose.core.sealed_files import list_sources
 from skep.client.compose.core.values import Dictionary, Scope, Section, Value
-from skep.client.compose.files import Files
+from skep.client.compose.files import Files, decode_text
 from skep.client.compose.variables import find_dotenv, load_variables, resolve_environment
 
 MAX_REFERENCE_DEPTH: Final = 20
@@ -33,6 +35,7 @@ class Project:
         self._files = files
         self._shell = shell_variables
         self._report = report
+        self._directory: PurePath = files.cwd
         self._extended_files: dict[tuple[str, int], tuple[Scope, Section]] = {}
         # Maps each included service to the variables used to interpolate its `env_file`.
         self._included_variables: dict[str, Mapping[str, str]] = {}
@@ -41,6 +44,8 @@ class Project:
         self, paths: Sequence[str], scope: Scope, referrer: Location, parents: Sequence[str] = ()
     ) -> Section:
         """Merge files in order. `parents` are the files that include them. Errors: ComposeError."""
+        if not parents:
+            self._directory = scope.directory
         documents = [
             (path, document) for path in paths for document in self._read(path, scope, referrer)
         ]
@@ -86,9 +91,22 @@ class Project:
                 text = "is not a compose file: expected a mapping with the key services"
                 raise ComposeError(location.describe(text)) from None
             record_private_files(documents[-1], self._report.private)
+            self._record_sealed_sources(documents[-1], location)
         # If --env-file replaces `.env`, that file holds the values of another stack.
         self._report.private.value_files.add(str(scope.directory / ".env"))
         return documents
+
+    def _record_sealed_sources(self, document: Section, location: Location) -> None:
+        """Record the plain files that were sealed. A sealed file need not exist yet."""
+        for path in filter(os.path.isfile, list_sealed_files(document)):
+            try:
+                content = self._files.read_bytes(path, location)
+                sources = list_sources(decode_text(content, self._files.describe(path)))
+            except ComposeError:
+                text = "is unreadable, so builds cannot leave out the files that were sealed"
+                self._report.warn(location, f"{self._files.describe(path)} {text}")
+            else:
+                self._report.private.secret_files.update(str(self._directory / s) for s in sources)
 
     def _extend(
         self, name: str, document: Section, path: str, scope: Scope, chain: tuple[str, ...]

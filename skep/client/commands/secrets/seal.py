@@ -6,6 +6,7 @@ Messages quote no argument, since a user may have put a value there by mistake.
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import sys
 from typing import TYPE_CHECKING
@@ -75,9 +76,11 @@ def _seal(args: argparse.Namespace) -> None:
     file = project.get_file(args.key)
     file.check_writable(has_variables=args.dotenv or args.variable is not None)
     api = _connect(args)
+    # On Linux, this also finds the file of `<FILE`. Reading closes the standard input.
+    source = os.path.realpath("/dev/stdin" if args.file in (None, "-") else args.file)
     request = SealRequest(Name=file.secret_name, Key=args.key, Values=_read_values(args))
     response = api.post(api_path("stacks", project.stack, "seal"), SealResponse, body=request)
-    file.put_values(response.Values)
+    file.put_values(response.Values, source)
     print_warnings(response.Warnings)
     # Use stderr, so that a habitual `>>FILE` does not damage the file.
     count = _count_values(response)
@@ -147,7 +150,7 @@ def _reseal(args: argparse.Namespace) -> None:
 SEAL = Command(
     description="Encrypt a value into a secret's `sealed` file, as named in the compose file. "
     "Only this cluster can decrypt it, and only for that secret, stack and scope. The file's "
-    "other variables are kept. The next deploy applies the value.",
+    "other variables are kept. The next deploy applies the value, and builds leave FILE out.",
     examples=(
         "skep secret seal --env production database_url url.txt",
         "skep secret seal --env staging --dotenv settings .env",

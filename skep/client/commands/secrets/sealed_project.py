@@ -7,7 +7,7 @@ import os
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.sealed_values import parse_sealed_value
@@ -15,7 +15,7 @@ from skep.api.stack_patterns import is_stack_pattern
 from skep.api.types.sealed_secrets import SealedSecret
 from skep.client.commands.project.environments import open_project_files, select_environment
 from skep.client.compose.core.report import ComposeError, Location
-from skep.client.compose.core.sealed_files import iter_sealed_lines, put_sealed_values
+from skep.client.compose.core.sealed_files import iter_sealed_lines, put_sealed_values, put_source
 from skep.client.compose.core.values import Section
 from skep.client.compose.files import Files, decode_text
 from skep.client.compose.load import MergedProject, merge_project
@@ -31,6 +31,7 @@ class SealedFile:
     secret_name: str
     definition: Section
     files: Files
+    project_directory: PurePath
 
     @property
     def display_name(self) -> str:
@@ -60,10 +61,15 @@ class SealedFile:
                 Location(name, line.Number).describe(f"{problem}, or use a new file")
             )
 
-    def put_values(self, values: Mapping[str, str]) -> None:
-        """Add or replace lines. The file becomes UTF-8, and keeps its CRLF. Errors: SkepError."""
+    def put_values(self, values: Mapping[str, str], source: str = "") -> None:
+        """Add or replace lines. The file becomes UTF-8, and keeps its CRLF. Errors: SkepError.
+
+        source:  the plain file that has the values, if any.
+        """
         content, name = self._read_uncached(), self.display_name
         text = put_sealed_values(decode_text(content, name), name, values)
+        if path := source and _find_relative_path(source, self.project_directory):
+            text = put_source(text, path)
         text = text.replace("\n", "\r\n") if b"\r\n" in content else text
         try:
             _replace_file(Path(os.path.realpath(self.definition["sealed"])), text.encode())
@@ -109,7 +115,8 @@ class SealedProject:
         elif sum(other["sealed"] == path for other in self._definitions.values()) > 1:
             problem = "another secret has the same file: give each its own"
         else:
-            return SealedFile(self.stack, key, name, definition, self._projects[0].files)
+            project = self._projects[0]
+            return SealedFile(self.stack, key, name, definition, project.files, project.directory)
         raise ComposeError(definition.locate("sealed").describe(problem))
 
     def _find_name_and_path(self, project: MergedProject, key: str) -> tuple[str, str]:
@@ -130,6 +137,13 @@ def _merge(args: argparse.Namespace, environment_name: str | None) -> MergedProj
         files=open_project_files(args),
         name=args.stack,
     )
+
+
+def _find_relative_path(file: str, directory: PurePath) -> str:
+    """Return a regular file's path from a directory; "" if no build context can have both."""
+    path, base = Path(os.path.realpath(file)), Path(os.path.realpath(directory))
+    is_near = path.is_relative_to(base) or path.parts[:2] == base.parts[:2]
+    return Path(os.path.relpath(path, base)).as_posix() if is_near and path.is_file() else ""
 
 
 def _replace_file(path: Path, content: bytes) -> None:

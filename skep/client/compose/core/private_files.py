@@ -6,28 +6,16 @@ import re
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Final
 
 from skep.client.compose.core.env_secrets import SecretCommand
+from skep.client.compose.core.report import PrivateFiles
 from skep.client.compose.core.values import Section
 
 # The application may need the script that prints a secret, as with `python manage.py`.
 _PROGRAM: Final = re.compile(
     r"\.(?:py|rb|[cm]?js|ts|php|pl|go|exs|jar|sh|ps1)$|(?:^|/)(?:bin/|artisan$)"
 )
-
-
-@dataclass(slots=True)
-class PrivateFiles:
-    """The files that were found while a project was loaded. Some may not exist.
-
-    secret_files:  the files of the secrets of every compose file that was read.
-    value_files:   `.env`, the env files, and the paths in secrets' commands.
-    """
-
-    secret_files: set[str] = field(default_factory=set)
-    value_files: set[str] = field(default_factory=set)
 
 
 def record_private_files(document: Section, private: PrivateFiles) -> None:
@@ -42,6 +30,11 @@ def record_private_files(document: Section, private: PrivateFiles) -> None:
         for entry in entries if isinstance(entries, list) else ():
             if isinstance(entry, Section) and entry.get("path"):
                 private.value_files.add(entry["path"])
+
+
+def list_sealed_files(document: Section) -> list[str]:
+    """Return the paths of a document's sealed files."""
+    return [s["sealed"] for s in _list_sections(document, "secrets") if s.get("sealed")]
 
 
 def _list_sections(document: Section, kind: str) -> list[Section]:

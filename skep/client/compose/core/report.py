@@ -8,13 +8,13 @@ from __future__ import annotations
 import difflib
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
 from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
-from skep.client.compose.core.private_files import PrivateFiles
 
 MAX_VALUES: Final = 200_000
 CHARACTERS_PER_VALUE: Final = 100  # a long string counts as several values
@@ -56,6 +56,19 @@ class Location(NamedTuple):
 
 class InvalidValue(Exception):
     """A value is invalid. The caller that knows its location reports it."""
+
+
+@dataclass(slots=True)
+class PrivateFiles:
+    """The files that were found while a project was loaded. Some may not exist.
+
+    secret_files:  the files of the secrets of every compose file that was read, and the plain
+                   files that were sealed into them.
+    value_files:   `.env`, the env files, and the paths in secrets' commands.
+    """
+
+    secret_files: set[str] = field(default_factory=set)
+    value_files: set[str] = field(default_factory=set)
 
 
 class Report:

@@ -1,5 +1,6 @@
 """Parse and edit sealed files: one sealed value, or a line `NAME=VALUE` for each variable.
 
+A comment names each plain file that was sealed, so that the builds of every checkout leave it out.
 Errors never quote a line, since it may have a plain value by mistake.
 """
 
@@ -8,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
+from urllib.parse import quote, unquote
 
 from skep.api.errors import InvalidArgument
 from skep.api.sealed_values import parse_sealed_value
@@ -20,6 +22,8 @@ _LINE: Final = re.compile(
     r"[\s\ufeff]*+(?:(?:export\s++)?(?P<name>[\w.\[\]-]++)\s*+=\s*+)?"
     r"""(?P<quote>["']?)(?P<value>[^\s"']++)(?P=quote)\s*+(?:#.*)?"""
 )
+_SOURCE_PREFIX: Final = "# skep-source: "
+_SOURCE: Final = re.compile(r"(?m)^[ \t\ufeff]*+#[ \t]*+skep-source:(.*)$")
 _CONFLICT_MARKERS: Final = ("<<<<<<<", "|||||||", "=======", ">>>>>>>")
 
 
@@ -85,6 +89,20 @@ def put_sealed_values(text: str, file: str, values: Mapping[str, str]) -> str:
     for name in added:
         rows += ["", _format_line(name, values)] if rows else [_format_line(name, values)]
     return "\n".join(rows) + "\n"
+
+
+def list_sources(text: str) -> list[str]:
+    """Return the plain files that were sealed into a file, relative to the project's directory."""
+    paths = (unquote(path.strip(), errors="surrogateescape") for path in _SOURCE.findall(text))
+    return [path for path in paths if path and "\0" not in path]
+
+
+def put_source(text: str, path: str) -> str:
+    """Return a file that names a plain file. It keeps the earlier names, whose files may exist."""
+    if path in list_sources(text):
+        return text
+    separator = "" if text.startswith(_SOURCE_PREFIX) else "\n"
+    return f"{_SOURCE_PREFIX}{quote(path, errors='surrogateescape')}\n{separator}{text}"
 
 
 def _format_line(name: str, values: Mapping[str, str]) -> str:

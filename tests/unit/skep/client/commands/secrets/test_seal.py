@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.client.builds.source import read_source
+from skep.client.compose.load import load_stack
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 
 OLD, NEW = (f"skep-sealed:v1:0123456789ab:shop::{letter * 123}" for letter in "xy")
@@ -33,8 +35,41 @@ def test_sealing_replaces_duplicates_and_keeps_comments_and_line_ends(capsys):
     seal("A")
     seal("B")
 
-    assert SEALED.read_bytes().decode() == f"A={NEW} # a\r\nB={NEW}\r\n\r\n# c\r\nC={OLD}\r\n"
+    assert SEALED.read_bytes().decode() == (
+        f"# skep-source: plain\r\n\r\nA={NEW} # a\r\nB={NEW}\r\n\r\n# c\r\nC={OLD}\r\n"
+    )
     assert capsys.readouterr().out == ""
+
+
+@pytest.mark.parametrize("environment", ["production", "staging"])
+def test_sealed_sources_stay_out_of_the_builds_of_every_environment(environment):
+    Path("compose.yaml").write_text(
+        "name: shop\nservices: {web: {build: ., secrets: [app]}}\nsecrets: {app: {file: dev}}\n"
+        "x-skep: {environments: {production: {stack: shop, overlay: live.yaml},\n"
+        "  staging: {overlay: staging.yaml}}}"
+    )
+    Path("live.yaml").write_text("secrets: {app: {sealed: live/app.sealed}}")
+    Path("staging.yaml").write_text("secrets: {app: {file: test}}")
+    Path("Dockerfile").write_text("FROM busybox\nCOPY . .")
+    sources = ["plain", "k\u00e9y 100%\n.env"]
+    for name in (*sources, "test", "main.py"):
+        Path(name).write_text("hunter2")
+    for source in sources:
+        responses = [VERSION, (200, {"Values": {"": NEW}})]
+        assert run_scripted(responses, "secret", "seal", "--env=production", "app", source) == 0
+
+    loaded = load_stack([], None, {}, cwd=Path.cwd(), environment_name=environment)
+
+    [build] = loaded.builds.values()
+    sent = {entry.Path.decode() for entry in read_source(build.definition).contexts[0].Entries}
+    assert sent & {*sources, "main.py"} == {"main.py"}
+
+
+def test_source_that_no_build_can_reach_is_not_named():
+    responses = [VERSION, (200, {"Values": {"": NEW}})]
+
+    assert run_scripted(responses, "secret", "seal", "app", "/proc/version") == 0
+    assert SEALED.read_text() == f"{NEW}\n"
 
 
 def test_git_merges_changes_of_neighbouring_variables():
