@@ -12,6 +12,7 @@ from agent.executor.core.task_to_container import TaskContainer
 from engine.containers.task_restart import RestartChannel
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.kept_logs import KeptLogSelector
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.writers import WriteConflict
@@ -32,12 +33,14 @@ class RunningContainer(Struct, frozen=True):
     """A container's pid, the ports that it publishes on the host, and its volumes.
 
     has_exited:  it has run, and has no process now.
+    image:       the settings of its image, unless that was removed.
     """
 
     pid: int
     ports: tuple[PortConfig, ...] = ()
     volumes: tuple[str, ...] = ()
     has_exited: bool = False
+    image: ImageSettings | None = None
 
 
 class Executor(Protocol):

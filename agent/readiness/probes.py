@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-import http.client
-import io
-import socket
-from contextlib import suppress
-from types import SimpleNamespace
-from typing import Final, Protocol, cast
+from typing import Protocol
 
 from msgspec import Struct
 
 from agent.executor.core.connections import parse_exposed_tcp_ports
 from engine.containers.core.health import build_probe
 from engine.containers.env import ContainersEnv
+from engine.containers.http_probe import send_request
 from skep.api.errors import Internal
 from skep.api.first_starts import compute_database_wait_s
+from skep.api.http_check import ProbeResponse
 from skep.api.types.readiness import TcpListener
-
-_STATUS_LINE_BYTES: Final = len("HTTP/1.1 200")
-_MAX_BODY_READS, _READ_BYTES, _BODY_TIMEOUT_S = 16, 1 << 16, 0.05
 
 
 class ProbedContainer(Struct, frozen=True, kw_only=True):
@@ -35,13 +28,6 @@ class ProbedContainer(Struct, frozen=True, kw_only=True):
     has_health_check: bool = False
     uses_host_network: bool = False
     initialization_wait_s: float = 0
-
-
-class ProbeResponse(Struct, frozen=True):
-    """The start of a response; empty if the connection has failed."""
-
-    data: bytes = b""
-    is_truncated: bool = False
 
 
 class PortProbes(Protocol):
@@ -89,41 +75,4 @@ class EngineProbes:
 
     async def send(self, container_id: str, port: int, request: bytes) -> ProbeResponse:
         """Send a request, and return the response as far as it arrives at once."""
-        namespace_path = self._env.store.resolve(container_id).sandbox_key
-        if not namespace_path:  # the request would go to a program of the host
-            return ProbeResponse()
-        loop, response, has_ended = asyncio.get_running_loop(), b"", False
-        with (
-            suppress(OSError),
-            await self._env.networks.links.connect_loopback(namespace_path, port) as connection,
-        ):
-            await loop.sock_sendall(connection, request)
-            while len(response) < _STATUS_LINE_BYTES and (data := await _receive(connection)):
-                response += data
-            # Closing with unread data resets the connection, which many servers log as an error.
-            async with asyncio.timeout(_BODY_TIMEOUT_S):
-                for _ in range(_MAX_BODY_READS):
-                    data = await _receive(connection)
-                    response, has_ended = response + data, not data
-                    if has_ended:
-                        break
-        return ProbeResponse(response, is_truncated=has_ended and _is_truncated(response))
-
-
-async def _receive(connection: socket.socket) -> bytes:
-    """Return the next data, or b"" once the server has closed or reset the connection."""
-    with suppress(ConnectionResetError):
-        return await asyncio.get_running_loop().sock_recv(connection, _READ_BYTES)
-    return b""
-
-
-def _is_truncated(response: bytes) -> bool:
-    """Return whether all that a server has sent is less than its headers announce."""
-    connection = SimpleNamespace(makefile=lambda _mode: io.BytesIO(response))
-    parser = http.client.HTTPResponse(cast("socket.socket", connection))
-    try:
-        parser.begin()
-        parser.read(len(response))  # without a limit, it would allocate the announced length
-    except http.client.HTTPException as error:
-        return isinstance(error, http.client.IncompleteRead)
-    return bool(parser.length)
+        return await send_request(self._env, self._env.store.resolve(container_id), port, request)

@@ -12,7 +12,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.databases.core.container import apply_recipe
+from agent.databases.core.container import add_image_options, apply_recipe
 from agent.databases.core.successor import add_release
 from agent.executor.core.connections import (
     count_inbound,
@@ -48,6 +48,7 @@ from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.effective_config import describe_image
 from skep.api.errors import NoSuchContainer, NotFound, NotModified, SkepError
 from skep.api.references import parse_normalized
 from skep.api.signals import parse_signal
@@ -183,7 +184,10 @@ class EngineExecutor:
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         if container.database is not None:
-            request = apply_recipe(request, container.database, self._get_image_config(container))
+            image = self._get_image_config(container)
+            request = apply_recipe(request, container.database, image)
+            if container.loads_with_image_options:
+                request = add_image_options(request, container.database, image)
         if container.is_successor:
             request = add_release(request, merge(request, self._get_image_config(container)))
         if container.prefers_init and request.HostConfig and self._may_add_init(container):
@@ -249,7 +253,9 @@ class EngineExecutor:
         volumes = tuple(mount.volume for mount in record.mounts if mount.volume)
         ports, state = tuple(_list_published_ports(record)), record.state
         has_exited = bool(state.started_ns) and not state.has_process
-        return RunningContainer(state.pid, ports, volumes, has_exited)
+        image = self._env.images.store.find(record.image_id)
+        settings = describe_image(image.config, image.architecture) if image else None
+        return RunningContainer(state.pid, ports, volumes, has_exited, settings)
 
     async def wait_healthy(self, container_id: str) -> bool:
         """Return True once the container is healthy or has exited, False if it is unhealthy."""

@@ -27,8 +27,10 @@ from agent.tasks.core.task_step import (
     next_step,
     should_stop,
 )
+from skep.api.databases import find_declared_server
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.readiness import ReadinessReport
 from skep.api.types.tasks import (
     STOPPED_WITH_NODE,
@@ -258,8 +260,14 @@ class TaskRunner:
             PortStatus=self._build_port_status(status.State),
             Readiness=self._readiness.report if self._readiness and is_running else None,
             UnnamedVolumes=self._controller.list_unnamed_volumes() or self.status.UnnamedVolumes,
+            Image=self.status.Image or self._describe_database_image(),
         )
         await self._on_status(self.task, self.status)
+
+    def _describe_database_image(self) -> ImageSettings | None:
+        is_due = self._controller.container_id and find_declared_server(self.task.ServiceLabels)
+        container = self._controller.inspect() if is_due else None
+        return None if container is None else container.image
 
     def _build_container_status(self, exit_code: int | None) -> ContainerStatus | None:
         previous = self.status.ContainerStatus

@@ -31,16 +31,19 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_create import prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
+from engine.containers.http_probe import run_http_check
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import mask_output, read_secret_values
 from engine.runtime.core.runtime_errors import RuntimeFailed, find_host_fault
 from engine.runtime.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.behavior_changes.v0_4 import EARLY_PROBES
 from skep.api.errors import Internal, InvalidArgument, SkepError
+from skep.api.http_check import HttpCheck
 from skep.api.ids import new_id
 from skep.api.script_guard import is_guarded
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.node_health import NodeProblem
+from skep.process.tasks import wait_first
 from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
@@ -206,6 +209,8 @@ async def _run_probe(
 
     Errors:  _ProbeNotRun.
     """
+    if probe.http is not None:
+        return await _run_http_probe(env, record, probe, probe.http)
     start_ns = env.clock.now_ns()
     request = ExecCreateRequest(Cmd=probe.command, AttachStdout=True, AttachStderr=True)
     instance = ExecInstance(id=new_id(), container_id=record.id, request=request)
@@ -227,6 +232,23 @@ async def _run_probe(
         await env.bundles.remove_exec(record.id, instance.id)
     return ProbeResult(
         start_ns=start_ns, end_ns=env.clock.now_ns(), exit_code=exit_code, output=output
+    )
+
+
+async def _run_http_probe(
+    env: ContainersEnv, record: ContainerRecord, probe: Probe, check: HttpCheck
+) -> ProbeResult:
+    """Send a probe's request, and wait until its timeout. Errors: _ProbeNotRun."""
+    start_ns, timeout_s = env.clock.now_ns(), probe.timeout_ns / SECOND_NS
+    try:
+        problem = await wait_first(run_http_check(env, record, check), env.clock.sleep(timeout_s))
+    except OSError as error:
+        raise _ProbeNotRun(_find_node_fault(error)) from error
+    return ProbeResult(
+        start_ns=start_ns,
+        end_ns=env.clock.now_ns(),
+        exit_code=NO_EXIT_CODE if problem is None else int(bool(problem)),
+        output=timeout_message(probe, b"") if problem is None else problem,
     )
 
 

@@ -11,6 +11,7 @@ from manager.dispatcher.core.node_queue import NodeQueue, is_urgent
 from manager.dispatcher.core.statuses import (
     apply_report,
     check_report,
+    limit_image,
     limit_readiness,
     limit_replication,
 )
@@ -178,6 +179,7 @@ def _build_status_change(
                 task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
             )
             status = limit_replication(limit_readiness(status, tx.schema), tx.schema)
+            status = limit_image(status, tx.schema)
             if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:
                 tasks.update(updated)
                 record_status(tx, task, updated)

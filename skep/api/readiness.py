@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from skep.api.databases import is_database_server
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.traefik import get_direct_task_port
 from skep.api.types.cluster_networks import PortConfig
@@ -30,6 +31,13 @@ def list_client_ports(labels: Mapping[str, str], published: Iterable[PortConfig]
     """Return the routed and the published TCP ports of a service's tasks."""
     targets = (port.TargetPort for port in published if port.Protocol in ("", "tcp"))
     return [*dict.fromkeys([*list_routed_ports(labels), *targets])][:MAX_PORTS]
+
+
+def choose_request_host(labels: Mapping[str, str]) -> str:
+    """Return a host name that a service's application is likely to accept."""
+    settings = http_settings(labels)
+    names = (rule.name for rule in (settings.hosts if settings else ()) if "*" not in rule.name)
+    return next(names, "localhost")
 
 
 def map_targets(published: Iterable[PortConfig]) -> dict[int, int]:

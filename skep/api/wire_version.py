@@ -23,21 +23,21 @@ from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import NodeDescription, PluginDescription
 from skep.api.types.tasks import TaskStatus
 
-VERSION: Final = 4
+VERSION: Final = 5
 TASK_VERSION: Final = 3
-"""The newest version that a task can need, unless it has a role probe or `skep.database`."""
+"""The newest version that a task can need, unless it has a task label of 0.5.0 or later."""
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
     AssignedTask: {"ReloadNumber": 2, "Owner": 1, "Confinement": 1},
     ClusterNetwork: {"Owner": 1},
-    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1, "Readiness": 1, "Replication": 1},
+    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1, "Readiness": 1, "Replication": 1, "Image": 1},
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
 Access control fields have version 1, since older nodes enforce no policy and safely ignore them.
 A node reports `UnnamedVolumes` only if a manager has asked for them. Older managers ignore
-`Readiness` and `Replication`.
+`Readiness`, `Replication` and `Image`.
 """
 
 _PLUGIN_TYPE: Final = "Skep"

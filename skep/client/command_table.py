@@ -39,7 +39,7 @@ DAILY_SECTION = "In the folder of a compose file"
 # ruff: noqa: E501 - one line for each command
 SECTIONS: Mapping[str, Sequence[Entry]] = {
     DAILY_SECTION: (
-        Entry("init", "skep.client.commands.init:INIT", "propose health checks, a host name and backups"),
+        Entry("init", "skep.client.commands.init:INIT", "propose databases' recipes, backups and a host name"),
         Entry("plan", "skep.client.commands.project.deploy:PLAN", "show what a deploy would change"),
         Entry("deploy", "skep.client.commands.project.deploy:DEPLOY", "build and deploy the project, and roll back if it fails"),
         Entry("status", "skep.client.commands.project.status:STATUS", "show the release, problems and changes in progress"),

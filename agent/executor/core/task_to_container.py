@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from agent.executor.core.health_path import build_health_check
 from agent.executor.core.host_access import build_socket_labels, with_host_access
 from agent.executor.core.host_bindings import build_port_bindings
 from agent.executor.core.privileges import build_security_options
@@ -18,7 +19,7 @@ from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
-from skep.api.recipes.declared import DeclaredDatabase, find_database
+from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, DeclaredDatabase, find_database
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
 from skep.api.types.claims import SUCCESSOR_LABEL
@@ -68,6 +69,7 @@ class TaskContainer(Struct, frozen=True):
     stack: str = ""
     database: DeclaredDatabase | None = None
     is_successor: bool = False
+    loads_with_image_options: bool = False
 
 
 def build_task_container(
@@ -99,7 +101,7 @@ def build_task_container(
         WorkingDir=spec.Dir,
         Image=spec.Image,
         ExposedPorts={port: {} for port in build_port_bindings(task)} or UNSET,
-        Healthcheck=spec.Healthcheck or UNSET,
+        Healthcheck=build_health_check(task, spec.Healthcheck) or UNSET,
         Entrypoint=spec.Command or None,
         Cmd=spec.Args or None,
         HostConfig=host_config,
@@ -116,6 +118,7 @@ def build_task_container(
         stack=stack,
         database=find_database(replace(task.Spec, ContainerSpec=spec), task.ServiceLabels),
         is_successor=SUCCESSOR_LABEL in task.ServiceLabels,
+        loads_with_image_options=IMAGE_OPTIONS_LABEL in task.ServiceLabels,
     )
     if TRIAL_LABEL in task.ServiceLabels:
         return _as_trial(container, host_config)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
 from ipaddress import ip_address
-from typing import Final
 
-from skep.api.labels.http import http_settings
+from skep.api.http_check import EMBEDDED_DNS, format_request, parse_status
+from skep.api.readiness import choose_request_host
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.readiness import (
@@ -19,9 +18,6 @@ from skep.api.types.readiness import (
     PortState,
     TcpListener,
 )
-
-_EMBEDDED_DNS: Final = "127.0.0.11"
-_STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d (\d{3})")
 
 
 def classify_port(task: AssignedTask, port: int, listeners: Sequence[TcpListener]) -> PortReport:
@@ -51,28 +47,22 @@ def find_request_port(port: int, listeners: Sequence[TcpListener]) -> int:
 
 def build_request(task: AssignedTask) -> bytes:
     """Return `GET /`, for a host name that the application is likely to accept."""
-    settings = http_settings(task.ServiceLabels)
-    names = (rule.name for rule in (settings.hosts if settings else ()) if "*" not in rule.name)
-    return (
-        f"GET / HTTP/1.1\r\nHost: {next(names, 'localhost')}\r\nUser-Agent: skep-readiness\r\n"
-        "Accept: */*\r\nConnection: close\r\n\r\n"
-    ).encode()
+    return format_request("/", choose_request_host(task.ServiceLabels), "skep-readiness")
 
 
 def classify_response(port: int, response: bytes | None) -> PortReport:
     """Return the state of a port by the start of its response; None stands for a time-out."""
     if response is None:
         return PortReport(port, PortState.SILENT)
-    if (line := _STATUS_LINE.match(response)) is None:
+    if (status := parse_status(response)) is None:
         return PortReport(port, PortState.NOT_HTTP)
-    status = int(line[1])
     if status < HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.NOT_IMPLEMENTED:
         return PortReport(port, PortState.ANSWERS)
     return PortReport(port, PortState.SERVER_ERROR, Status=status)
 
 
 def _select(port: int, listeners: Sequence[TcpListener]) -> list[TcpListener]:
-    return [s for s in listeners if port in (s.port, ANY_PORT) and s.address != _EMBEDDED_DNS]
+    return [s for s in listeners if port in (s.port, ANY_PORT) and s.address != EMBEDDED_DNS]
 
 
 def _covers_clients(task: AssignedTask, port: int, listeners: Sequence[TcpListener]) -> bool:

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.first_starts import START_PERIOD_NS, get_wait_limit_ns
+from skep.api.http_check import HttpCheck, parse_http_check
 from skep.api.types.containers import ContainerConfig
 from skep.process.times import MINUTE_NS, SECOND_NS
 
@@ -38,11 +39,13 @@ class HealthStatus(StrEnum):
 class Probe(Struct, frozen=True, kw_only=True):
     """A container's health check, with defaults applied; durations are in nanoseconds.
 
+    http:  the request that the node sends in place of a command.
     starts_early:  in the start period, the pauses grow from 0.1 s to the start interval.
     first_start_ns:  the uptime until which new data is probed only at the regular interval.
     """
 
     command: list[str]
+    http: HttpCheck | None = None
     interval_ns: int = _DEFAULT_INTERVAL_NS
     timeout_ns: int = _DEFAULT_TIMEOUT_NS
     start_period_ns: int = 0
@@ -72,11 +75,14 @@ class HealthState(Struct, frozen=True, kw_only=True):
 def build_probe(config: ContainerConfig) -> Probe | None:
     """Return a container's probe; None if the test is missing, `NONE` or of an unknown type."""
     check = config.Healthcheck
-    command = _parse_test_command(check.Test or [], config.Shell or _DEFAULT_SHELL) if check else []
-    if not check or not command:
+    test = (check and check.Test) or []
+    command = _parse_test_command(test, config.Shell or _DEFAULT_SHELL)
+    http = parse_http_check(test)
+    if not check or not (command or http):
         return None
     return Probe(
         command=command,
+        http=http,
         interval_ns=check.Interval or _DEFAULT_INTERVAL_NS,
         timeout_ns=check.Timeout or _DEFAULT_TIMEOUT_NS,
         start_period_ns=check.StartPeriod or 0,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from skep.api.effective_config import merge_command
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import ContainerConfig, HealthConfig
 
@@ -23,7 +24,9 @@ def merge(request: ContainerConfig, image: ContainerConfig) -> ContainerConfig:
     image's entrypoint. Environment variables of the request override those of the image.
     Errors:  NoCommand.
     """
-    entrypoint, command = _merge_command(request, image)
+    entrypoint, command = merge_command(
+        request.Entrypoint, request.Cmd, image.Entrypoint, image.Cmd
+    )
     if not entrypoint and not command:
         raise NoCommand
     return replace(
@@ -54,19 +57,6 @@ def merge_env(own: list[str], inherited: list[str]) -> list[str]:
     """Return `own`, followed by the `inherited` variables that it does not override."""
     names = {variable.partition("=")[0] for variable in own}
     return [*own, *(variable for variable in inherited if variable.partition("=")[0] not in names)]
-
-
-def _merge_command(
-    request: ContainerConfig, image: ContainerConfig
-) -> tuple[list[str] | None, list[str] | None]:
-    entrypoint, command = request.Entrypoint, request.Cmd
-    if not entrypoint:
-        command = command or image.Cmd
-        if entrypoint is None:
-            entrypoint = image.Entrypoint
-    if entrypoint == [""]:
-        entrypoint = None
-    return entrypoint, command
 
 
 def _merge_health(

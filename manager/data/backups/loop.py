@@ -22,6 +22,7 @@ from manager.state.core.tables import (
     NODE_VOLUMES,
     SECRETS,
     SERVICES,
+    TASKS,
     VOLUME_BACKUPS,
     VOLUME_OPERATIONS,
 )
@@ -30,6 +31,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.volume_ids import VolumeID
 from manager.state.queries.volume_operations import are_backups_paused
@@ -68,6 +70,7 @@ class BackupLoop:
             self._clock,
             *(WatchFilter(table) for table in (*tables, VOLUME_BACKUPS, BACKUP_REPOSITORIES)),
             WatchFilter(VOLUME_OPERATIONS, where=lambda operation: not operation.is_active),
+            WatchFilter(TASKS, where=lambda task: task.status.Image is not None),
         )
 
     def resync(self, view: View) -> None:
@@ -78,6 +81,10 @@ class BackupLoop:
         """Read the labels again after a change that may affect a volume's settings."""
         if isinstance(event.object, Service):
             if any(map(_has_backup_labels, filter(None, (event.old, event.object)))):
+                self._settings = None
+        elif isinstance(event.object, Task):
+            # A database's image decides between a dump and a stop.
+            if not isinstance(event.old, Task) or event.old.status.Image is None:
                 self._settings = None
         elif isinstance(event.object, NodeVolume):
             # Its owner decides whose labels count.

@@ -15,6 +15,7 @@ from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_w
 from manager.data.restores.core.load_task import (
     build_load_task,
     explain_load,
+    has_recipe_load,
     list_other_paths,
     list_subpaths,
     map_loaded_targets,
@@ -32,15 +33,20 @@ from skep.api.behavior_changes.v0_5_data import LOADS_ELSEWHERE
 from skep.api.databases import declares_database
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
-from skep.api.labels.table.backups import BACKUP_LOAD
+from skep.api.labels.table.backups import BACKUP_LOAD, BACKUP_STOP
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationKind
 from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
 
 AdaptTask = Callable[[Task, VolumeOperation], Task]
 """Changes the task of a load before it is stored."""
 
 _LOAD_TIMEOUT_S: Final = 48 * 3600.0
+_REMEDY: Final = (
+    f"; `skep volume restore --raw` gives you the dump, and with {BACKUP_STOP}=true later backups "
+    "need no load"
+)
 
 
 async def load_dump(
@@ -71,7 +77,9 @@ async def load_dump(
         await run.keep_output(await read_last_lines(run, task))
         is_stopped = task is None or task.desired_state > TaskState.COMPLETE
         outcome = "was interrupted" if is_stopped else "has failed"
-        raise Conflict(f"the command of {BACKUP_LOAD.name} {outcome}: {_explain_failure(task)}")
+        is_backup = run.operation.kind is not VolumeOperationKind.COPY
+        remedy = _REMEDY if is_backup and not is_stopped and has_recipe_load(service, load) else ""
+        raise Conflict(f"the command of {BACKUP_LOAD} {outcome}: {_explain_failure(task)}{remedy}")
     paths = list_other_paths(service, [*targets.values()])
     if paths or _permits_writes_below(run.view(), service):
         lines = await read_last_lines(run, task)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+from msgspec import json
 from msgspec.structs import replace
 
 from manager.orchestrator.core.reload_progress import record_progress
@@ -35,6 +36,7 @@ _AGENT_STATES = frozenset(
 """States that agents report; only managers set the others."""
 
 _MAX_ADDRESS_LENGTH = 64
+_MAX_IMAGE_BYTES = 8 << 10
 
 # Cached, because tasks that were assigned together have the same timestamp.
 _parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
@@ -110,6 +112,14 @@ def limit_replication(status: TaskStatus, schema: int) -> TaskStatus:
     """Drop a member's role while some manager could not store it."""
     is_storable = status.Replication is None or schema >= FIELDS[TaskStatus]["Replication"]
     return status if is_storable else replace(status, Replication=None)
+
+
+def limit_image(status: TaskStatus, schema: int) -> TaskStatus:
+    """Drop an image's settings if they are too large, or some manager could not store them."""
+    is_storable = status.Image is None or (
+        schema >= FIELDS[TaskStatus]["Image"] and len(json.encode(status.Image)) <= _MAX_IMAGE_BYTES
+    )
+    return status if is_storable else replace(status, Image=None)
 
 
 def _filter_anonymous_volumes(task: Task, volumes: list[str]) -> list[str] | None:

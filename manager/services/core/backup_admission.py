@@ -24,6 +24,7 @@ from manager.services.core.backup_settings import (
     select_own_mounts,
 )
 from manager.services.core.databases import explain_recipe_stop
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
 from manager.trust.core.checks import get_image
@@ -175,7 +176,7 @@ def review_backups(
         is_one_stack = bool(mounts[0].owner) and len({mount.owner for mount in mounts}) == 1
         conflicts = errors if is_stack_complete or not is_one_stack else warnings
         conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]
-        errors += [f"volume {volume}: {text}" for text in _iter_errors(settings, mounts[0].spec)]
+        errors += [f"volume {volume}: {t}" for t in _iter_errors(state, settings, mounts[0].spec)]
         warnings += [f"volume {volume}: {text}" for text in _iter_warnings(settings, mounts)]
         if reason := explain_foreign_repository(state, settings.owner, settings.repository):
             warnings.append(f"volume {volume}: its backups will fail: {reason}")
@@ -199,7 +200,7 @@ def _iter_conflicts(mounts: Sequence[LabelledMount]) -> Iterator[str]:
                 break
 
 
-def _iter_errors(settings: BackupSettings, spec: ServiceSpec) -> Iterator[str]:
+def _iter_errors(state: State, settings: BackupSettings, spec: ServiceSpec) -> Iterator[str]:
     if not settings.repository and (settings.schedule or settings.is_on_deploy):
         yield (
             f"its backups need a repository: add the label {BACKUP_REPOSITORY}, or set the "
@@ -212,7 +213,7 @@ def _iter_errors(settings: BackupSettings, spec: ServiceSpec) -> Iterator[str]:
             f"the label {BACKUP_STOP} leaves no task in which {BACKUP_DUMP}, {BACKUP_BEFORE} or "
             f"{BACKUP_AFTER} could run: remove it, or remove the commands"
         )
-    database = find_database(spec.TaskTemplate, spec.Labels) if is_replication_group(spec) else None
+    database = find_service_database(state, spec) if is_replication_group(spec) else None
     if database and settings.stops and (settings.schedule or settings.is_on_deploy):
         yield (
             "a replication group cannot be stopped for a backup, and the recipe cannot dump "

@@ -11,6 +11,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.databases import map_recipe_labels
 from manager.state.objects.owners import get_owner
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
 from skep.api.anonymous_volumes import build_anonymous_volume_name
@@ -34,6 +35,7 @@ from skep.api.labels.table.backups import (
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -101,11 +103,14 @@ def iter_volume_mounts(state: State, volume: str) -> Iterator[LabelledMount]:
         yield from (mount for mount in mounts if mount.volume == volume)
 
 
-def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[LabelledMount]:
-    """Return the mounts of one service to which backup labels apply."""
+def list_labelled_mounts(
+    state: State, spec: ServiceSpec, owner: str, image: ImageSettings | None = None
+) -> list[LabelledMount]:
+    """Return the mounts of one service to which backup labels apply. A plan may give its image."""
     service_labels = _normalize(select_backup_labels(spec.Labels))
     image_volumes = [*_iter_image_volumes(state, spec)] if has_backup_settings(spec) else []
-    recipes = map_recipe_labels(spec, [volume for _, volume in image_volumes])
+    database = find_service_database(state, spec, image)
+    recipes = map_recipe_labels(spec, database, [volume for _, volume in image_volumes])
     mounts = [
         LabelledMount(
             volume=volume, spec=spec, owner=owner, slot=slot, target=mount.Target,

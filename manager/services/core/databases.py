@@ -61,9 +61,11 @@ def check_members(spec: ServiceSpec) -> None:
         )
 
 
-def map_recipe_labels(spec: ServiceSpec, image_volumes: Collection[str]) -> dict[str, Labels]:
+def map_recipe_labels(
+    spec: ServiceSpec, database: DeclaredDatabase | None, image_volumes: Collection[str]
+) -> dict[str, Labels]:
     """Return the recipe's backup labels by a mount's target, and by "" for the image's volumes."""
-    if (database := find_database(spec.TaskTemplate, spec.Labels)) is None:
+    if database is None:
         return {}
     path, targets = database.path, [mount.Target for mount in database.list_mounts()]
     is_mounted = any(is_within(path, mount.Target) for mount in list_mounts(spec.TaskTemplate))

@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from manager.services.core.backup_admission import review_backups
-from manager.services.core.backup_settings import BackupSettings, list_backup_settings
+from manager.services.core.backup_mounts import list_labelled_mounts
+from manager.services.core.backup_settings import BackupSettings, list_backup_settings, merge_labels
 from manager.services.core.standby_admission import review_standby_copies
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.remarks import Remark
@@ -15,8 +16,14 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.volume_ids import VolumeID, is_same_volume
 from skep.api.labels.row import Label
 from skep.api.labels.standby_copies import get_standby_labels
-from skep.api.labels.table.backups import BACKUP_ON_DEPLOY, BACKUP_SCHEDULE
+from skep.api.labels.table.backups import (
+    BACKUP_DUMP,
+    BACKUP_ON_DEPLOY,
+    BACKUP_SCHEDULE,
+    BACKUP_STOP,
+)
 from skep.api.labels.table.standby_copies import STANDBY_INTERVAL, STANDBY_TAKEOVER
+from skep.api.recipes.declared import find_database
 from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -27,6 +34,20 @@ def check_settings(comparison: Comparison) -> Iterator[Remark]:
         errors, warnings = review(comparison.tx, comparison.declared_names, comparison.pruned_names)
         yield from (Remark.error("", text) for text in errors)
         yield from (Remark.warning("", text) for text in warnings)
+
+
+def check_dumps(comparison: Comparison) -> Iterator[Remark]:
+    """Warn of the dumps that only the cluster's level keeps from becoming a stop."""
+    for spec in filter(None, map(comparison.after.get, comparison.declared_names)):
+        database = find_database(spec.TaskTemplate, spec.Labels, comparison.find_image(spec))
+        if database is None or not (reason := database.explain_no_dump()):
+            continue
+        for mount in list_labelled_mounts(comparison.tx, spec, comparison.stack, database.image):
+            dump = BACKUP_DUMP.read(mount.recipe_labels)
+            if dump and mount.has_own_labels and dump == BACKUP_DUMP.read(merge_labels([mount])):
+                text = f"its dumps may not load, since {reason}: set {BACKUP_STOP}=true"
+                yield Remark.warning(f"service {spec.Name}", text)
+                break
 
 
 def check_deployed_schedules(comparison: Comparison) -> Iterator[Remark]:

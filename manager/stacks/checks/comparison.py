@@ -13,7 +13,9 @@ from manager.stacks.core.remarks import Remark
 from manager.stacks.rules import StackRules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.databases import find_reported_image
 from manager.state.queries.volume_ids import VolumeID
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackChange, StackDeployRequest, TaskForecast
 
@@ -68,6 +70,10 @@ class Comparison(Struct, frozen=True, kw_only=True):
     def declared_names(self) -> list[str]:
         """The services that the deploy's file has."""
         return [spec.Name for spec in self.request.Spec.Services]
+
+    def find_image(self, spec: ServiceSpec) -> ImageSettings | None:
+        """Return the settings of a service's image; None if no task or client has read them."""
+        return find_reported_image(self.tx, spec) or self.request.Images.get(spec.Name)
 
     def iter_updates(self) -> Iterator[tuple[ServiceSpec, ServiceSpec]]:
         """Yield the old and new spec of each service that changes, also under a new name."""

@@ -19,6 +19,7 @@ from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.stacks.progress.availability import iter_serving_tasks
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
@@ -27,7 +28,6 @@ from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
-from skep.api.recipes.declared import find_database
 from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -160,8 +160,8 @@ def _is_in_use(comparison: Comparison, database: ServiceSpec, variable: str, pas
 def check_storage(comparison: Comparison) -> Iterator[Remark]:
     """Yield a hazard for a declared database that begins to keep its files on no volume."""
     for name, new in comparison.after.items():
-        old, path = comparison.before.get(name), _find_unmounted_path(new)
-        if path and (old is None or _find_unmounted_path(old) != path):
+        old, path = comparison.before.get(name), _find_unmounted_path(comparison, new)
+        if path and (old is None or _find_unmounted_path(comparison, old) != path):
             yield build_data_hazard(
                 name,
                 f"its database is at {path}, on no volume, so each restart or backup erases it",
@@ -169,8 +169,8 @@ def check_storage(comparison: Comparison) -> Iterator[Remark]:
             )
 
 
-def _find_unmounted_path(spec: ServiceSpec) -> str:
-    database = find_database(spec.TaskTemplate, spec.Labels)
+def _find_unmounted_path(comparison: Comparison, spec: ServiceSpec) -> str:
+    database = find_service_database(comparison.tx, spec, comparison.find_image(spec))
     return database.path if database and database.is_outside_volumes else ""
 
 

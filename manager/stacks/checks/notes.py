@@ -23,8 +23,10 @@ from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.remarks import Remark
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.stacks import list_services
 from skep.api.databases import find_declared_server, is_database_server
+from skep.api.effective_config import compute_effective_config
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_QUERY, BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE
@@ -32,8 +34,10 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import INGRESS_POLICY, PUBLISH_ADDRESS
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
 from skep.api.labels.table.services import MOVE_FLUSH, STOP_DELAY
-from skep.api.recipes.declared import DeclaredDatabase, find_database
+from skep.api.recipes.declared import DeclaredDatabase
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
 
@@ -46,10 +50,12 @@ def iter_notes(comparison: Comparison) -> Iterator[Remark]:
     for service in list_services(tx, stack):
         if service.id in comparison.pruned_ids:
             continue
-        yield from _iter_recipe_notes(tx, stack, service.spec)
+        image = comparison.find_image(service.spec)
+        yield from _iter_recipe_notes(tx, stack, service.spec, image)
         yield from _iter_data_notes(tx, stack, service, has_several_nodes=has_several_nodes)
         if service.job is None:
             yield from _iter_update_notes(tx, service)
+            yield from _iter_health_notes(service.spec, image)
             yield from _iter_port_notes(service.spec, has_several_nodes=has_several_nodes)
 
 
@@ -122,19 +128,27 @@ def _iter_update_notes(tx: Transaction, service: Service) -> Iterator[Remark]:
         )
 
 
+def _iter_health_notes(spec: ServiceSpec, image: ImageSettings | None) -> Iterator[Remark]:
+    container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
+    config = compute_effective_config(container, spec.Labels, image)
+    has_ports = (spec.EndpointSpec and spec.EndpointSpec.Ports) or HTTP_TARGET_PORT.is_set(
+        spec.Labels
+    )
+    if has_ports and config.health_check is None and not find_declared_server(spec.Labels):
+        yield Remark.note(
+            "health",
+            f"service {spec.Name}",
+            "without a health check, a deploy checks only the ports"
+            if config.is_complete
+            else "its image cannot be read yet; unless it has a health check, a deploy checks only "
+            "the ports",
+            "name a path, as in `x-skep: {health: /healthz}`, or add a `healthcheck`",
+        )
+
+
 def _iter_port_notes(spec: ServiceSpec, *, has_several_nodes: bool) -> Iterator[Remark]:
     subject = f"service {spec.Name}"
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
-    container = spec.TaskTemplate.ContainerSpec
-    has_check = container and container.Healthcheck and container.Healthcheck.Test
-    has_recipe = find_declared_server(spec.Labels)
-    if (ports or HTTP_TARGET_PORT.is_set(spec.Labels)) and not (has_check or has_recipe):
-        yield Remark.note(
-            "health",
-            subject,
-            "without a health check in the file or the image, a deploy checks only the ports",
-            "add a `healthcheck`",
-        )
     if _is_database_server(spec) and any(_is_open_everywhere(spec, port) for port in ports):
         yield Remark.note(
             "port",
@@ -181,10 +195,14 @@ def _hides_clients(spec: ServiceSpec, port: PortConfig) -> bool:
     )
 
 
-def _iter_recipe_notes(tx: Transaction, stack: str, spec: ServiceSpec) -> Iterator[Remark]:
+def _iter_recipe_notes(
+    tx: Transaction, stack: str, spec: ServiceSpec, image: ImageSettings | None
+) -> Iterator[Remark]:
     """Yield a note with the parts of a recipe that the service does not override."""
-    if database := find_database(spec.TaskTemplate, spec.Labels):
+    if database := find_service_database(tx, spec, image):
         parts = ", ".join(dict.fromkeys(_iter_recipe_parts(tx, stack, spec, database)))
+        if database.recipe.servers and (image is None or image.IsPartial):
+            parts += ", as far as is known: its image cannot be read yet"
         yield Remark.note(
             "database",
             f"service {spec.Name}",
@@ -197,17 +215,14 @@ def _iter_recipe_parts(
     tx: Transaction, stack: str, spec: ServiceSpec, database: DeclaredDatabase
 ) -> Iterator[str]:
     yield "one writer"
-    container = spec.TaskTemplate.ContainerSpec
-    if database.recipe.health and not (
-        container and container.Healthcheck and container.Healthcheck.Test
-    ):
+    if database.recipe.health and database.config.health_check is None:
         yield "a health check"
     texts = {
         BACKUP_DUMP.name: "backups as dumps",
         BACKUP_STOP.name: f"a stop for each backup (since {explain_recipe_stop(database)})",
         BACKUP_QUERY.name: "a query for trial restores",
     }
-    for mount in list_labelled_mounts(tx, spec, stack):
+    for mount in list_labelled_mounts(tx, spec, stack, database.image):
         applied = dict(merge_labels([mount]).items() & mount.recipe_labels.items())
         yield from (text for key, text in texts.items() if key in applied)
     if database.build_flush() and not MOVE_FLUSH.is_set(spec.Labels):

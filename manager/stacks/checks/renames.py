@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 
 from manager.orchestrator.claims.core.hazards import runs_database, suggest_keeping_data
 from manager.stacks.checks.comparison import Comparison
@@ -15,6 +16,7 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.previews import find_environment
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.claims import describe_data
 from skep.api.types.services import ServiceSpec
 
@@ -63,6 +65,7 @@ def _list_namesakes(comparison: Comparison) -> list[Claim]:
         and (c.service_name.removeprefix(c.owner), c.source.removeprefix(c.owner)) in suffixes
         and get_scope_id(tx, c.owner) == get_scope_id(tx, stack)
         and not _is_other_environment(comparison, c.owner)
+        and not _is_other_application(comparison, c.owner)
     ]
     return sorted(claims, key=lambda claim: -claim.meta.updated_ns)
 
@@ -79,6 +82,23 @@ def _is_other_environment(comparison: Comparison, stack: str) -> bool:
     """Return whether the deploy is meant to run beside a stack, and not in its place."""
     own, other = comparison.request.Environment, find_environment(comparison.tx, stack)
     return own is not None and (own.is_preview or (other is not None and other.Name != own.Name))
+
+
+def _is_other_application(comparison: Comparison, stack: str) -> bool:
+    """Return whether both stacks run programs beside their databases, and share none of them."""
+    own = _list_programs(comparison.stack, comparison.request.Spec.Services)
+    other = _list_programs(stack, (s.spec for s in list_services(comparison.tx, stack)))
+    return bool(own and other) and own.isdisjoint(other)
+
+
+def _list_programs(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
+    """Return the images' names, without their tags, and without the stack's name of a build."""
+    return {
+        name.removeprefix(stack) if BUILT_FROM.is_set(spec.Labels) else name
+        for spec in specs
+        if not runs_database(spec)
+        if (name := re.split("[:@]", get_image(spec).rpartition("/")[2])[0])
+    }
 
 
 def check_databases(comparison: Comparison) -> Iterator[Remark]:

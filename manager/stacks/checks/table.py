@@ -70,6 +70,7 @@ CHECKS: Final = (
     _Check(images.check_mounted_images, _DEPLOY, _When.ALWAYS),
     _Check(hidden_files.check_hidden_files, _DEPLOY, _When.ALWAYS),
     _Check(notes.iter_notes, _DEPLOY, _When.ALWAYS),
+    _Check(backups.check_dumps, _DEPLOY, _When.VALID),
     _Check(downtime.check_updates, _ALL, _When.ALWAYS),
     _Check(downtime.check_outages, _ALL, _When.ALWAYS),
     _Check(databases.check_first_starts, _DEPLOY, _When.ALWAYS),

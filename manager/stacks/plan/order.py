@@ -244,6 +244,7 @@ def _filter_request(
         RegistryAuth=auth,
         Accept=[],
         CommitOrders={},
+        Images={},
         KeepsImages=False,
         UnresolvedTags={},
         Notes=[],

@@ -87,6 +87,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "KeepsImages": 5,
         "UnresolvedTags": 6,
         "CommitOrders": 5,
+        "Images": 6,
         "Notes": 5,
         "ShowsNotes": 5,
         "SealedSecrets": 5,
@@ -171,7 +172,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "data_copy": 5,
     },
     Revision: {"stack_revision": 5},
-    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5},
+    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5, "Image": 6},
 }
 """The schema version that added each field, by Struct (stored objects and nested Structs)."""
 

@@ -16,6 +16,7 @@ from skep.api.behavior_changes.specs import (
 )
 from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.data_root import DEFAULT_DATA_ROOT
+from skep.api.databases import find_declared_server
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.diagnosis import diagnose_label, list_ineffective_keys
 from skep.api.labels.guards import list_ports
@@ -122,6 +123,11 @@ def iter_awaited_jobs(stored: StoredObjects) -> Iterator[str]:
 def has_dependencies(spec: ServiceSpec) -> bool:
     """Return whether a service's tasks wait for other services."""
     return DEPENDS_ON.is_set(spec.Labels)
+
+
+def has_database_recipe(spec: ServiceSpec) -> bool:
+    """Return whether a service is declared to be a database server."""
+    return bool(find_declared_server(spec.Labels))
 
 
 def may_have_dependencies(spec: ServiceSpec) -> bool:

@@ -71,6 +71,13 @@ UNCLEANED_COPIES: Final = _gated(
     "warns of `uncleaned-copy`, and so exits with 1 under `--strict`",
     affects=no_object,
 )
+IMAGES_IN_RECIPES: Final = _gated(
+    "the backup of a declared database whose image has its own entrypoint, or a command or "
+    "variable that a dump cannot work with",
+    "is a dump, which may not load",
+    "stops the service, and copies its files",
+    affects=services(predicates.has_database_recipe),
+)
 DRAIN_IN_OUTAGE: Final = _gated(
     "an open request of a task whose replacement waits for it, while no other task of its service "
     "runs, without `skep.http.drain`",

@@ -16,7 +16,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import required_version
 
-_WIRE_VERSION_BY_RELEASE: Final = {"0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
+_WIRE_VERSION_BY_RELEASE: Final = {"0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5}
 TASK_LABELS: Final[Mapping[str, int]] = {
     # Only the scheduler reads SAME_NODE, so every node suits it.
     label.prefix: 1 if label is SAME_NODE else _WIRE_VERSION_BY_RELEASE[label.since]

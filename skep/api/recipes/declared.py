@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from shlex import join, quote
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.databases import is_database, is_within
+from skep.api.effective_config import EffectiveConfig, compute_effective_config
 from skep.api.labels.replication import has_role_probe
 from skep.api.labels.secret_variables import (
     find_env_files,
@@ -25,8 +29,13 @@ from skep.api.mount_targets import clean_target
 from skep.api.recipes.recipe import RECIPES, WARNING_PREFIX, Recipe
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.tasks import TaskSpec
 
+IMAGE_OPTIONS_LABEL: Final = "internal.skep.image-options"
+"""Marks the load of a service without a command. Its node adds the image's `list_load_options`."""
+
+_OFFICIAL_ENTRYPOINT: Final = "docker-entrypoint.sh"
 _VALUE_FUNCTION: Final = r"""value() {
     eval "set -- \"\$$1\" \"\$$1_FILE\""
     if [ -n "$2" ]; then cat "$2"; else printf %s "$1"; fi
@@ -38,12 +47,22 @@ find_file() {{ find "$@" -prune -o -type f -print | head -n 1; }}"""
 _DISPENSABLE_FILES: Final = ("lost+found", ".*history", ".lesshst", ".cache")
 
 
-class DeclaredDatabase(Struct, frozen=True):
-    """A recipe, and the template and labels of a service or task that selects it."""
+class DeclaredDatabase(Struct, frozen=True, dict=True):
+    """A recipe, and the template, labels and image of a service or task that selects it.
+
+    Without its image's settings, the database counts as the official image. The rules on passwords
+    never read them, since a manager and a node must agree on these rules before any task has run.
+    """
 
     recipe: Recipe
     template: TaskSpec
     labels: Mapping[str, str]
+    image: ImageSettings | None = None
+
+    @cached_property
+    def config(self) -> EffectiveConfig:
+        """The configuration with which the server runs."""
+        return compute_effective_config(self._container, self.labels, self.image)
 
     @property
     def path(self) -> str:
@@ -57,9 +76,9 @@ class DeclaredDatabase(Struct, frozen=True):
 
     @property
     def is_outside_volumes(self) -> bool:
-        """Whether `path` is neither on a mount nor in the official image's own volume."""
-        is_default = bool(self.recipe.path) and is_within(self.path, self.recipe.path)
-        return not is_default and self._find_mount(self.path) is None
+        """Whether `path` is neither on a mount nor in a volume of the image."""
+        assumed = () if self.config.is_complete else filter(None, [self.recipe.path])
+        return not any(is_within(self.path, path) for path in (*self.config.volumes, *assumed))
 
     @property
     def passwords(self) -> tuple[str, ...]:
@@ -69,12 +88,12 @@ class DeclaredDatabase(Struct, frozen=True):
     @property
     def sets_passwords(self) -> bool:
         """Whether each task also sets these values in the server."""
-        can_start = self._has_plain_command or not self.recipe.start
+        can_start = self._has_plain_spec or not self.recipe.start
         return self.recipe.changed_by == "recipe" and can_start
 
     def find_login_obstacle(self) -> str:
         """Return the option with which a login may not reach the server; "" if there is none."""
-        words = self._words if self.recipe.no_login_for else []
+        words = self._own_words if self.recipe.no_login_for else []
         return next(
             (m[0] for word in words if (m := re.search(self.recipe.no_login_for, word))), ""
         )
@@ -82,10 +101,10 @@ class DeclaredDatabase(Struct, frozen=True):
     def may_hide_password(self, variables: Collection[str]) -> bool:
         """Return whether the service's own script may supply a password that the server stores."""
         names = {name + suffix for name in self.recipe.passwords for suffix in ("", "_FILE")}
-        if not names or self.recipe.changed_by == "restart" or self._has_plain_command:
+        if not names or self.recipe.changed_by == "restart" or self._has_plain_spec:
             return False
         lacks_variable = names.isdisjoint(variables) and not has_role_probe(self.labels)
-        return lacks_variable or not names.isdisjoint(self._words)
+        return lacks_variable or not names.isdisjoint(self._own_words)
 
     def list_password_source_ids(self) -> set[str]:
         """Return the secrets and configs that may supply the `passwords`."""
@@ -122,13 +141,17 @@ class DeclaredDatabase(Struct, frozen=True):
         return self._explain_unusual_server()
 
     def _explain_unusual_server(self) -> str:
-        if not self._has_plain_command and not has_role_probe(self.labels):
+        is_plain = self._has_plain_spec and _starts_server(self.recipe, self.config)
+        if not is_plain and not has_role_probe(self.labels):
             return "its command or entrypoint is more than the server with options"
         if setting := self._find_setting(self.recipe.stops_for):
             return f"it has {setting}"
         login, setting = self.recipe.login_variable, self._find_setting(self.recipe.needs_login)
         has_login = self._variables.keys() & {login, f"{login}_FILE"}
-        return f"it has {setting} without {login}" if setting and not has_login else ""
+        # Users put a password into a mounted file, but rarely into a file of the image.
+        is_image_file = setting.endswith(".conf") and not self._container.Args
+        is_locked = setting and not (has_login or is_image_file)
+        return f"it has {setting} without {login}" if is_locked else ""
 
     def build_script(self, *parts: str) -> str:
         """Return a shell script that runs parts of the recipe."""
@@ -151,7 +174,7 @@ class DeclaredDatabase(Struct, frozen=True):
         return self.build_script(_DUMP_FUNCTIONS, *checks, script)
 
     def build_load(self) -> str:
-        """Return the load command, whose arguments are those of the service."""
+        """Return the load command, whose arguments are those of the service or of its image."""
         return self._build_load(self.recipe.load)
 
     def build_copy_load(self) -> str:
@@ -159,10 +182,12 @@ class DeclaredDatabase(Struct, frozen=True):
         return self._build_load(self.recipe.copy_load)
 
     def _build_load(self, script: str) -> str:
-        if not self._has_plain_arguments:
-            return self.build_script("set --", script)
-        has_server = not {*self._container.Args[:1]}.isdisjoint(self.recipe.servers)
-        return self.build_script("shift" if has_server else "", script)
+        # A trial's proof holds for one text, so the text must not change when a task reports.
+        plain, arguments = replace(self, image=None), self._container.Args
+        if not _are_server_arguments(self.recipe, arguments):
+            return plain.build_script("set --", script)
+        has_server = not {*arguments[:1]}.isdisjoint(self.recipe.servers)
+        return plain.build_script("shift" if has_server else "", script)
 
     def build_flush(self) -> str:
         """Return the command before a move's copy; "" if it may not reach the database."""
@@ -183,7 +208,7 @@ class DeclaredDatabase(Struct, frozen=True):
         warn = f'echo "{WARNING_PREFIX}the dump lacks the volume\'s other files, such as $file" >&2'
         refuse = 'refuse "a dump would lack the volume\'s other files, such as $file"'
         return [
-            "require docker-entrypoint.sh find",
+            f"require {_OFFICIAL_ENTRYPOINT} find",
             f'case $data/ in {inside}) ;; *) refuse "$data is outside the volume" ;; esac',
             f'file=$(find_file {join(targets)} \\( -path "$data" {skipped}\\))',
             # A replication group cannot stop, and its members set old data aside.
@@ -200,31 +225,26 @@ class DeclaredDatabase(Struct, frozen=True):
     @property
     def _variables(self) -> dict[str, str]:
         """The variables that are not empty. One from a secret has its target as the value."""
-        pairs = (entry.partition("=") for entry in self._container.Env)
-        return {name: value for name, _, value in pairs if value} | parse_variables(self.labels)
+        return {**self.config.variables, **parse_variables(self.labels)}
 
     @property
-    def _has_plain_arguments(self) -> bool:
-        first = next(iter(self._container.Args), "-")
-        return first in self.recipe.servers or first.startswith("-") or first.endswith(".conf")
+    def _has_plain_spec(self) -> bool:
+        container = self._container
+        return not container.Command and _are_server_arguments(self.recipe, container.Args)
 
     @property
-    def _has_plain_command(self) -> bool:
-        return self._has_plain_arguments and not self._container.Command
-
-    @property
-    def _words(self) -> list[str]:
-        return re.split(r"[\s=]+", " ".join([*self._container.Command, *self._container.Args]))
+    def _own_words(self) -> list[str]:
+        return _split_words([*self._container.Command, *self._container.Args])
 
     def _find_option(self, names: Sequence[str]) -> str:
-        words = self._words
+        words = _split_words(self.config.arguments)
         for name in names:
             with suppress(ValueError, IndexError):
                 return words[words.index(name) + 1]
         return ""
 
     def _find_setting(self, pattern: str) -> str:
-        settings = [*self._container.Args, *self._variables] if pattern else []
+        settings = [*self.config.command, *self._variables] if pattern else []
         return next((match[0] for text in settings if (match := re.search(pattern, text))), "")
 
     def _find_mount(self, path: str) -> Mount | None:
@@ -237,10 +257,42 @@ class DeclaredDatabase(Struct, frozen=True):
         return [path for path in paths if is_within(path, mount.Target)]
 
 
-def find_database(template: TaskSpec, labels: Mapping[str, str]) -> DeclaredDatabase | None:
+def find_database(
+    template: TaskSpec, labels: Mapping[str, str], image: ImageSettings | None = None
+) -> DeclaredDatabase | None:
     """Return the database that a service's labels declare."""
     recipe = RECIPES.get(DATABASE.read(labels))
-    return None if recipe is None else DeclaredDatabase(recipe, template, labels)
+    return None if recipe is None else DeclaredDatabase(recipe, template, labels, image)
+
+
+def list_load_options(recipe: Recipe, image: ImageSettings) -> list[str]:
+    """Return the options of an image's server, without the port: a load uses the default."""
+    config = compute_effective_config(ContainerSpec(), {}, image)
+    if not _starts_server(recipe, config):  # another entrypoint may create the files that they name
+        return []
+    options = [*config.command]
+    if options and options[0] in recipe.servers:
+        del options[0]
+    return [
+        option
+        for previous, option in zip(["", *options], options, strict=False)
+        if {previous, option.partition("=")[0]}.isdisjoint(recipe.port_options)
+    ]
+
+
+def _starts_server(recipe: Recipe, config: EffectiveConfig) -> bool:
+    """Return whether a container runs only the official entrypoint and the server with options."""
+    is_official = [*map(posixpath.basename, config.entrypoint)] in ([], [_OFFICIAL_ENTRYPOINT])
+    return is_official and _are_server_arguments(recipe, config.command)
+
+
+def _are_server_arguments(recipe: Recipe, command: Sequence[str]) -> bool:
+    first = next(iter(command), "-")
+    return first in recipe.servers or first.startswith("-") or first.endswith(".conf")
+
+
+def _split_words(arguments: Iterable[str]) -> list[str]:
+    return re.split(r"[\s=]+", " ".join(arguments))
 
 
 def _join_tests(test: str, patterns: Iterable[str]) -> str:

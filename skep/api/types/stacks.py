@@ -11,6 +11,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.environments import EnvironmentStatus, StackEnvironment
 from skep.api.types.hazards import Hazard
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.rollouts import RolloutProgress
@@ -145,6 +146,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Project: the settings that later clients use to load the files; null keeps the stored settings.
     Accept: the names of the blocking hazards that do not stop this deploy.
     CommitOrders: the checkout's `CommitOrder` relative to a deployed commit, by that commit.
+    Images: by service, the settings of the images that the client could read; only for the plan.
     Notes: the client's notes on the files. The response has them too, before the managers' notes.
     ShowsNotes: the client prints the response's new notes, so later plans need not repeat them.
     SealedSecrets: the files that supply the data of some of Spec's secrets.
@@ -174,6 +176,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Project: StackProject | None = None
     Accept: list[str] = field(default_factory=list)
     CommitOrders: dict[str, str] = field(default_factory=dict)
+    Images: dict[str, ImageSettings] = field(default_factory=dict)
     Notes: list[PlanNote] = field(default_factory=list)
     ShowsNotes: bool = False
     SealedSecrets: list[SealedSecret] = field(default_factory=list)

@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from skep.api.types.cluster_networks import NetworkAttachment, NetworkAttachmentConfig, PortConfig
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import (
     ClusterObject,
@@ -230,6 +231,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """The node's report on the task's ports. Only managers see it: the API omits it."""
     Replication: ReplicationStatus | None = None
     """The role of a running member of a replication group; a Skep extension."""
+    Image: ImageSettings | None = None
+    """The settings of a declared database's image. Only managers see them: the API omits them."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

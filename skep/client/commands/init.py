@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.environments import (
     add_environment_flag,
+    find_environments,
     get_environment_name,
     open_project_files,
     select_environment,
@@ -18,6 +19,7 @@ from skep.client.commands.stacks.files import add_file_flags
 from skep.client.output.terminal import colored, print_lines
 
 if TYPE_CHECKING:
+    from skep.client.init.core.proposal import Proposal
     from skep.client.init.draft import Draft
 
 
@@ -59,7 +61,7 @@ def _run(args: argparse.Namespace) -> None:
         )
     if args.write and (path == STDIN or not os.path.isfile(path)):
         raise UsageError("--write needs a file: name it with -c")
-    draft = make_draft(project, path, args.domain, args.skip)
+    draft = make_draft(project, find_environments(args), path, args.domain, args.skip)
     if args.write and draft.after != draft.before:
         save(path, draft.data)
     print_lines(_format_draft(draft, project.files.describe(path), is_written=args.write))
@@ -72,19 +74,28 @@ def _format_draft(draft: Draft, file: str, *, is_written: bool) -> Iterator[str]
         yield from (*_format_diff(draft, file), "")
     for title, proposals in (("Reasons:", added), ("Left to you:", advised)):
         if proposals:
-            lines = (f"  {p.kind.removesuffix('s')} {p.name}: {p.reason}" for p in proposals)
-            yield from (colored(title, "bold"), *lines, "")
+            yield from (colored(title, "bold"), *_format_reasons(proposals), "")
     if any(proposal.topic == "backups" for proposal in added):
         yield (
             "Backups need a repository before you deploy: "
             "`skep cluster label skep.backup.repository=SECRET`."
         )
+        yield "The images were not read, so they may declare further volumes."
     if not added:
         yield f"There is nothing to add to {file}."
     elif is_written:
         yield f"Wrote {file}. `skep plan` shows what a deploy would change."
     else:
         yield "Nothing was written. Repeat with --write to add these lines."
+
+
+def _format_reasons(proposals: Iterable[Proposal]) -> Iterator[str]:
+    """Yield one line for each reason, with the names of its objects."""
+    names: dict[tuple[str, str], list[str]] = {}
+    for proposal in proposals:
+        names.setdefault((proposal.kind, proposal.reason), []).append(proposal.name)
+    for (kind, reason), objects in names.items():
+        yield f"  {kind if objects[1:] else kind.removesuffix('s')} {', '.join(objects)}: {reason}"
 
 
 def _format_diff(draft: Draft, file: str) -> Iterator[str]:
@@ -96,9 +107,9 @@ def _format_diff(draft: Draft, file: str) -> Iterator[str]:
 
 
 INIT = Command(
-    description="Propose the declarations of databases, health checks, HTTP settings and backups "
-    "that a compose file lacks, "
-    "as a diff with reasons. It needs no cluster.\n\n"
+    description="Propose the declarations of databases and the backups that a compose file lacks, "
+    "as a diff with reasons, and list the data that remains without a backup. "
+    "It needs no cluster.\n\n"
     "With --write, it adds the lines to compose.yaml, or to the last file of -c. Comments and "
     "layout stay as they are.",
     examples=(

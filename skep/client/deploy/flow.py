@@ -62,9 +62,7 @@ def plan_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) ->
         check_plan_keeps_secrets(plan)
 
     plan = prepared.builds.describe(plan) if prepared.builds else plan
-    plan = comment.result = report_notes(
-        api, report_result(plan, options, loaded), prepared, options
-    )
+    plan = comment.result = report_notes(report_result(plan, options, loaded), request, options)
     print_object(options.wait, plan, [plan.ID] if options.wait.quiet else format_plan(plan))
     _reject_errors(f"a deploy of stack {plan.Stack}", plan.Errors)
     report_stops(plan, options.accept, should_fail=options.fail_on_hazards)
@@ -89,9 +87,7 @@ def deploy_stack(api: ApiClient, options: DeployOptions, comment: CommentDraft) 
     if isinstance(response, ExitCode):
         return response
     response = report_result(response, options, prepared.loaded, sender.accepted)
-    response = comment.result = report_notes(
-        api, response, replace(prepared, request=request), options
-    )
+    response = comment.result = report_notes(response, request, options)
 
     closing = _check_unchanged(api, options.wait, request, response) if response.IsUnchanged else []
     exit_code = _follow(sender, response, closing)

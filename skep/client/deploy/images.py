@@ -15,7 +15,6 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.reasons.errors import ErrorReason
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.containers import HealthConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.services import Service, ServiceSpec
 from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
@@ -43,14 +42,6 @@ class _ImagePlatform(Struct, frozen=True):
 class _RemoteImage(Struct, frozen=True):
     Descriptor: _ImageDescriptor
     Platforms: list[_ImagePlatform] | None = None
-
-
-class _ImageConfig(Struct, frozen=True):
-    Healthcheck: HealthConfig | None = None
-
-
-class _LocalImage(Struct, frozen=True):
-    Config: _ImageConfig | None = None
 
 
 class ImageLookup:
@@ -122,16 +113,6 @@ def get_image(service: ServiceSpec) -> str:
         if container is not None and parse_normalized(container.Image):
             return container.Image
     return ""
-
-
-def has_health_check(api: ApiClient, image: str) -> bool:
-    """Return whether the connected node has an image, and finds a HEALTHCHECK in it."""
-    try:
-        config = api.get(api_path("images", *image.split("/"), "json"), _LocalImage).Config
-    except SkepError:
-        return False
-    test = config.Healthcheck.Test if config and config.Healthcheck else None
-    return bool(test) and test != ["NONE"]
 
 
 class PinnedStack(Struct, frozen=True):

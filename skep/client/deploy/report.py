@@ -14,13 +14,12 @@ from skep.api.private_texts import hide_changes
 from skep.api.types.hazards import format_accept_flags, list_unaccepted
 from skep.api.types.plan_notes import PlanNote
 from skep.api.types.stacks import (
+    StackDeployRequest,
     StackDeployResponse,
     StackPlan,
     StackRollbackPlan,
 )
-from skep.client.connection.api_client import ApiClient
 from skep.client.deploy.options import ChangeOptions, DeployOptions
-from skep.client.deploy.request import PreparedDeploy
 from skep.client.deploy.send import list_stops
 from skep.client.output.hazards import merge_hazards, print_hazards
 from skep.client.output.terminal import colored, print_error, print_lines, print_warnings
@@ -76,39 +75,19 @@ def report_stops(
 
 
 def report_notes(
-    api: ApiClient, result: _NotedResult, prepared: PreparedDeploy, options: DeployOptions
+    result: _NotedResult, request: StackDeployRequest, options: DeployOptions
 ) -> _NotedResult:
     """Write the selected notes to the standard error, and return the result with all notes."""
-    request = prepared.request
     if not result.Notes:  # a leader before 0.5.0 drops the client's notes
         notes = [replace(note, IsNew=bool(result.Changes)) for note in request.Notes]
         result = replace(result, Notes=notes)
     selected = []
     if options.all_notes:
-        selected = [note for note in result.Notes if not _is_refuted(api, note, prepared)]
+        selected = result.Notes
     elif not options.wait.quiet:
         selected = [note for note in result.Notes if note.IsNew and note.Kind in _DEFAULT_NOTES]
     print_lines(format_plan_notes(request.Spec.Name, selected), sys.stderr)
     return result
-
-
-def _is_refuted(api: ApiClient, note: PlanNote, prepared: PreparedDeploy) -> bool:
-    """Return whether a note misses a health check that the image has. Managers read no images."""
-    services = {f"service {service.Name}": service for service in prepared.request.Spec.Services}
-    service = services.get(note.Object) if note.Kind == "health" else None
-    container = service.TaskTemplate.ContainerSpec if service else None
-    if (
-        service is None
-        or container is None
-        or (container.Healthcheck and container.Healthcheck.Test)
-    ):
-        return False
-    program = prepared.builds.programs.get(service.Name) if prepared.builds else None
-    if program and program.has_health_check:
-        return True
-    from skep.client.deploy.images import has_health_check  # noqa: PLC0415 - slow to import
-
-    return has_health_check(api, program.base_image if program else container.Image)
 
 
 def format_plan_notes(stack: str, notes: Iterable[PlanNote]) -> Iterator[str]:

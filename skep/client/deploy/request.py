@@ -177,6 +177,7 @@ def _choose_images(
     api: ApiClient, options: DeployOptions, prepared: PreparedDeploy, defaults: StackDefaults
 ) -> PreparedDeploy:
     """Pin each image to the digest of a promotion, a build or a registry."""
+    from skep.client.deploy.image_settings import read_images  # noqa: PLC0415 - slow to import
     from skep.client.deploy.images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
 
     images, stack, declared = options.images, prepared.request.Spec, prepared.loaded.builds
@@ -212,6 +213,7 @@ def _choose_images(
         RegistryAuth=auth,
         DeniedServices=pinned.denied,
         UnresolvedTags=pinned.unresolved,
+        Images=read_images(api, pinned.stack, builds),
         PromotedFrom=promotion.describe_source() if promotion else "",
         BuildDifferences=promotion.build_differences if promotion else {},
         KeepsImages=builds is not None and builds.keeps_images,
@@ -272,12 +274,15 @@ def _require_label_support(api: ApiClient, stack: StackSpec) -> None:
 
     A manager that knows the label checks the other managers itself. Errors: SkepError.
     """
-    level = CompatibilityLevel.V0_5  # for older labels, released clients only warned
-    for service in stack.Services:
-        for key in service.Labels:
-            if (label := find_label(key)) and label.since == level:
-                require_level_support(api, level, f"the label {key} of {service.Name}")
-                return
+    uses = {
+        CompatibilityLevel(label.since): f"the label {key} of {service.Name}"
+        for service in reversed(stack.Services)
+        for key in reversed(service.Labels)
+        # For older labels, released clients only warned.
+        if (label := find_label(key)) and label.since >= CompatibilityLevel.V0_5
+    }
+    if uses:
+        require_level_support(api, max(uses), uses[max(uses)])
 
 
 def _suggest_registry_auth(options: ImageOptions, image: str) -> str:

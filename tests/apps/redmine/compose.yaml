@@ -11,7 +11,7 @@ services:
     secrets: [db_name, db_password, secret_key]
     volumes: ["files:/usr/src/redmine/files"]
     healthcheck:
-      # `skep init` asks for it. Without one, a start of over 30 s gets traffic too early.
+      # `skep init` asks for a check. Without one, a start of over 30 s gets traffic too early.
       test: [CMD, ruby, -ropen-uri, -e, 'URI.open("http://localhost:3000/robots.txt")']
       start_period: 5m
       interval: 10s

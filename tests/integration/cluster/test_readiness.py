@@ -3,11 +3,13 @@
 import json
 
 import pytest
+import yaml
 
 from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.services import remove_services
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.task_networks import try_http_get
+from tests.manual.pages import example
 from tests.support.waiting import wait_until
 
 PORT = 8093
@@ -52,5 +54,33 @@ def test_bad_releases_get_no_request_and_a_moved_port_loses_none(swarm, tmp_path
                 wait_until(lambda fault=fault: fault in read_status(), fault, 60)
             deploy(f"{SERVER} 9000", 9000, "--replace")
         assert (stats.sent > 0, stats.lost) == (True, [])
+    finally:
+        remove_services(swarm)
+
+
+@pytest.mark.slow
+def test_health_path_needs_no_program_in_the_image_and_holds_a_bad_release_back(swarm, tmp_path):
+    manager, file = swarm[0], tmp_path / "compose.json"
+
+    def deploy(page, *flags):
+        web = {
+            "image": "busybox",
+            "command": ["sh", "-c", f"echo up >/{page}; httpd -f -h / -p 8000"],
+            "stop_signal": "SIGKILL",
+            **yaml.safe_load(example("readiness.md", "health-path")),
+            "deploy": {"update_config": {"monitor": "300ms"}},
+        }
+        file.write_text(json.dumps({"services": {"web": web}}))
+        manager.skep("stack", "deploy", "--resolve-image=never", *flags, "-c", str(file), "path")
+
+    def read_status():
+        return manager.skep("stack", "status", "--format", "json", "path")
+
+    try:
+        deploy("healthz")
+        assert "(healthy)" in "".join(n.docker("ps", "-f=name=path_web").stdout for n in swarm)
+        deploy("other", "--detach")
+        fault = "GET /healthz on port 8000 gets the status 404"
+        wait_until(lambda: fault in read_status(), fault, 60)
     finally:
         remove_services(swarm)

@@ -23,17 +23,6 @@ IS_TEMPLATE = "datistemplate AND datname = 'template_places'"
 CREATE = f"""{PSQL} "CREATE TABLE orders AS SELECT 'kept' AS item" """
 
 
-class LoadWithoutCommandError(AssertionError):
-    """The load's server has run without the settings in the image's CMD."""
-
-
-LOAD_READS_ONLY_THE_SPEC = pytest.mark.xfail(
-    reason="a load takes its server's arguments from the spec, and misses the image's CMD",
-    raises=LoadWithoutCommandError,
-    strict=True,
-)
-
-
 @dataclass(frozen=True)
 class Derived:
     """`read` prints `kept` after `write`."""
@@ -46,6 +35,9 @@ class Derived:
 
 IMAGES = {
     "redis-settings": Derived("redis:8", "/data", "redis-cli SET item kept", "redis-cli GET item"),
+    "redis-entrypoint": Derived(
+        "redis:8", "/data", "redis-cli SET item kept", "redis-cli GET item"
+    ),
     "postgres-preload": Derived(
         "postgres:17", "/var/lib/postgresql/data", CREATE, f"{PSQL} 'TABLE orders'"
     ),
@@ -66,8 +58,8 @@ IMAGES = {
     },
 }
 NAMES = [
-    pytest.param("redis-settings", marks=LOAD_READS_ONLY_THE_SPEC),
-    pytest.param("postgres-preload", marks=LOAD_READS_ONLY_THE_SPEC),
+    "redis-settings",
+    "postgres-preload",
     "postgres-template",
     "mariadb-views",
     pytest.param("mysql-views", marks=pytest.mark.soak),
@@ -98,8 +90,6 @@ def prepare(manager, name, stack, **fields):
 def check_load(project, name, command, stack):
     """Run a command that loads a dump into a stack, and read the row there."""
     output = project.run(f"{command} && skep exec --stack {stack} db {IMAGES[name].read}; true")
-    if "must be in shared_preload_libraries" in output or output.endswith("\n\n"):  # no such key
-        raise LoadWithoutCommandError(output)
     assert output.endswith("\nkept\n"), output
 
 
@@ -121,6 +111,16 @@ def test_restore_works_if_the_service_repeats_the_images_command(manager, name):
         project.run(f"skep volume backup {stack}_rows")
 
         check_load(project, name, f"skep volume restore {stack}_rows --replace", stack)
+
+
+def test_image_with_its_own_entrypoint_stops_for_its_backup(manager):
+    name = "redis-entrypoint"
+    with prepare(manager, name, name) as project:
+        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"skep volume backup {name}_rows")
+
+        assert "a stop for each backup" in project.run("skep plan --all-notes 2>&1")
+        check_load(project, name, f"skep volume restore {name}_rows --replace", name)
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -25,6 +25,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.databases import find_task_database
 from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.replication import is_replication_group
@@ -32,7 +33,6 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import MOVE_FLUSH
-from skep.api.recipes.declared import find_database
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -132,7 +132,7 @@ def list_flush_commands(state: State, move: VolumeOperation) -> list[tuple[Task,
 
 def _find_flush_command(state: State, task: Task) -> str:
     own = MOVE_FLUSH.read(state.services.require(task.service_id).spec.Labels)
-    database = find_database(task.spec, task.service_labels)
+    database = find_task_database(state, task)
     return database.build_flush() if database and not own else own
 
 

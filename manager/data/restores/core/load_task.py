@@ -30,7 +30,7 @@ from skep.api.errors import Conflict
 from skep.api.labels.backups import get_mount_backup_labels
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
 from skep.api.mount_targets import clean_target
-from skep.api.recipes.declared import find_database
+from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, find_database
 from skep.api.recipes.recipe import INIT_SCRIPTS
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
@@ -120,10 +120,10 @@ def build_load_task(
         _mount_read_only(dump_volume, _DUMP_FOLDER),
     ]
     container = replace(container, Mounts=mounts)
-    database = find_database(service.spec.TaskTemplate, service.spec.Labels)
-    has_server = database is not None and database.recipe.servers
-    if has_server and not (load.runs_init_scripts or _has_own_load(service, load.target)):
-        container = _hide_init_scripts(container)
+    if has_recipe_load(service, load):
+        container = container if load.runs_init_scripts else _hide_init_scripts(container)
+        if not (template.Command or template.Args):
+            task = replace(task, service_labels=task.service_labels | {IMAGE_OPTIONS_LABEL: "true"})
     spec = replace(
         task.spec,
         ContainerSpec=container,
@@ -137,6 +137,12 @@ def build_load_task(
         log_driver=READABLE_LOG,
         one_off=OneOff(operation_id=operation_id),
     )
+
+
+def has_recipe_load(service: Service, load: DumpLoad) -> bool:
+    """Return whether a load starts a database server by its recipe."""
+    database = find_database(service.spec.TaskTemplate, service.spec.Labels)
+    return bool(database and database.recipe.servers) and not _has_own_load(service, load.target)
 
 
 def explain_load(task: Task | None) -> str:

@@ -16,6 +16,7 @@ from manager.services.core.backup_settings import BackupSettings, find_backup_se
 from manager.state.objects.node import Node
 from manager.state.objects.restore import CopyOrigin
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.node_status import is_up
 from manager.state.queries.volume_ids import (
@@ -23,7 +24,7 @@ from manager.state.queries.volume_ids import (
     list_volume_claims,
 )
 from skep.api.errors import Conflict, Unavailable
-from skep.api.recipes.declared import DeclaredDatabase, find_database
+from skep.api.recipes.declared import DeclaredDatabase
 from skep.api.types.volume_steps import StageDump
 
 
@@ -60,7 +61,7 @@ def locate_source(state: State, stack: str, name: str) -> SourceVolume:
 def find_recipe(state: State, settings: BackupSettings) -> DeclaredDatabase | None:
     """Return a volume's declared database, unless a label replaces its dump or its load."""
     service = state.services.find(name=settings.service_name) if settings.load else None
-    database = find_database(service.spec.TaskTemplate, service.spec.Labels) if service else None
+    database = find_service_database(state, service.spec) if service else None
     if database is None or settings.load != database.build_load():
         return None
     return database if settings.dump in ("", database.build_dump()) else None

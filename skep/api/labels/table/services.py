@@ -14,6 +14,7 @@ from skep.api.labels.value_types import (
     AUTO,
     BOOLEAN,
     MAX_COMMAND_LENGTH,
+    MAX_PORT,
     SHELL_COMMAND,
     ValueType,
     choice,
@@ -32,6 +33,7 @@ SCHEDULES: Final = Topic("scheduled jobs", "reference/services.md#jobs", "skep.s
 DEPENDENCIES: Final = Topic("dependencies between services", "reference/services.md#dependencies")
 LIFE_CYCLE: Final = Topic("services that may end", "reference/compose-files.md#life-cycle")
 READINESS_CHECKS: Final = Topic("readiness checks", "reference/readiness.md")
+HEALTH_PATHS: Final = Topic("health paths", "reference/readiness.md#health-paths")
 STOP_DELAYS: Final = Topic("delayed stops", "reference/proxies.md")
 MAINTENANCE: Final = Topic("drain settings", "reference/maintenance.md")
 REBALANCING: Final = Topic(
@@ -77,6 +79,13 @@ class Dependency(Struct, frozen=True):
     condition: Condition
 
 
+class HealthPath(Struct, frozen=True):
+    """The target of a health check's request. The port is 0 unless the label names it."""
+
+    port: int
+    path: str
+
+
 # Compose's names for the conditions are accepted too.
 _CONDITIONS: Final = {
     "": Condition.HEALTHY,
@@ -118,6 +127,13 @@ def _parse_budget(value: str) -> tuple[int, bool]:
     """Return a number, and whether it is a percentage."""
     budget = match("([0-9]{1,9})|(100|[0-9]{1,2}) ?%", value)
     return int(budget[1] or budget[2]), budget[1] is None
+
+
+def _parse_health_path(value: str) -> HealthPath | None:
+    target = match("([1-9][0-9]{0,4})?(/[!-~]*)", value)
+    if (port := int(target[1] or 0)) > MAX_PORT:
+        raise ValueError
+    return HealthPath(port, target[2])
 
 
 def _needs_replicated(reason: str, *, is_required: bool = True) -> Prerequisite:
@@ -238,6 +254,33 @@ READINESS: Final = Label(
     default_note="`answer` in a stack with the defaults 0.5.0",
     help="Whether a new task must `listen` where the old tasks do, or also `answer` a request on "
     "its web ports. With `off`, its ports never fail an update or appear in `skep status`.",
+)
+HEALTH: Final[Label[HealthPath | None]] = Label(
+    name="skep.health",
+    type=ValueType(
+        "text", "a path, such as /healthz, or 9000/healthz with a port", _parse_health_path, None
+    ),
+    topic=HEALTH_PATHS,
+    since="0.6.0",
+    access=Access.USER,
+    needs=(
+        Prerequisite(
+            "a `healthcheck` without a `test`, which would replace it",
+            is_met_by_service=lambda spec: (
+                not (
+                    (container := spec.TaskTemplate.ContainerSpec)
+                    and container.Healthcheck
+                    and container.Healthcheck.Test
+                )
+            ),
+            is_required=False,
+        ),
+        Prerequisite("a server that speaks HTTP/1.1 without TLS, outside the host's network"),
+    ),
+    max_length=1000,
+    replaces_tasks=True,
+    help="A health check for which the image needs no program: the node asks for this path, and "
+    "a status from 200 to 399 passes.",
 )
 STOP_DELAY: Final = Label(
     name="skep.stop-delay",

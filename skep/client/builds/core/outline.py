@@ -14,6 +14,7 @@ from typing import Final
 
 from skep.api.databases import is_database_server
 from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.stack_builds import BuildSettings
 from skep.client.compose.core.build_schema import IMAGE_SCHEME
 
@@ -41,6 +42,15 @@ class Program:
     def base_image(self) -> str:
         """The name of the base, if it is an image."""
         return self.base.removeprefix(IMAGE_SCHEME)
+
+    def describe(self) -> ImageSettings:
+        """Return the settings that the image will have, as far as its Dockerfile tells."""
+        return ImageSettings(
+            Entrypoint=self.entrypoint,
+            Cmd=self.command,
+            HealthCheck=self.has_health_check or None,
+            IsPartial=True,
+        )
 
     def starts_database(self, base_image: str) -> bool:
         """Return whether the image starts its base's database server, and not a tool."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from engine.runtime.core.mount_record import MountRecord
 from engine.runtime.core.runtime_errors import RuntimeFailed
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Internal
+from skep.api.http_check import HttpCheck
 from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 
@@ -257,3 +259,32 @@ async def test_jump_of_the_clock_does_not_end_the_start_period(tmp_path) -> None
     await end_probe(harness, 1)
 
     assert (health(harness).status, len(health(harness).results)) == ("starting", 1)
+
+
+async def watch_path(tmp_path, list_listeners):
+    harness = ContainerHarness(tmp_path)
+    harness.env.networks.links = SimpleNamespace(list_listeners=list_listeners)
+    check = HealthConfig(Test=HttpCheck(80, "localhost", "/up").to_test(), Retries=1)
+    record = harness.add(config=ContainerConfig(Healthcheck=check))
+    harness.store.set(replace(record, health=HealthState(), sandbox_key="web"))
+    watch_health(harness.env, harness.store.get(CONTAINER_ID))
+    for seconds in (0, 30, 30):
+        await pass_time(harness, seconds)
+    return harness
+
+
+async def test_silent_health_path_is_unhealthy_after_the_timeout(tmp_path):
+    harness = await watch_path(tmp_path, lambda _: asyncio.Event().wait())
+
+    assert (health(harness).status, harness.monitor.execs) == (HealthStatus.UNHEALTHY, [])
+    assert health(harness).results[0].output == "Health check exceeded timeout (30s)"
+
+
+async def test_fault_of_the_node_leaves_a_health_path_unknown(tmp_path):
+    async def fail(_key):
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    harness = await watch_path(tmp_path, fail)
+
+    assert health(harness) == HealthState()
+    assert "too many open files" in list_probe_problems(harness.env)[0].message

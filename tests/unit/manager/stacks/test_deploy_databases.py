@@ -10,12 +10,18 @@ from manager.monitoring.overview.core.credentials import check_credentials
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.services.core.backup_settings import list_backup_settings, select_settings
+from manager.services.core.backup_settings import (
+    find_backup_settings,
+    list_backup_settings,
+    select_settings,
+)
 from manager.services.create import create_service
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import VolumeOptions
 from skep.api.types.contents import RotationState as R
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState as S
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
@@ -38,6 +44,9 @@ from tests.unit.manager.stacks.databases import (
 )
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
 from tests.unit.manager.stacks.releases import WATCHED, report_errors
+
+OFFICIAL = ImageSettings(Entrypoint=("docker-entrypoint.sh",), Cmd=("postgres",))
+WRAPPED = replace(OFFICIAL, Entrypoint=("/wrapper.sh",))
 
 
 @pytest.mark.slow_cases
@@ -355,11 +364,44 @@ def test_group_gets_no_schedule_that_needs_the_stop_of_a_recipe(shop, target, sc
     assert (f"since it mounts no volume at {FOLDER}" in str(errors)) == is_refused
 
 
+@pytest.mark.parametrize(
+    ("image", "text"),
+    [
+        (None, "its image cannot be read yet"),
+        (OFFICIAL, "backups as dumps"),
+        (WRAPPED, "a stop for each backup (since its command or entrypoint is more"),
+    ],
+)
+def test_plan_fits_the_recipe_to_the_image(shop, image, text):
+    plan = shop.plan(stack(database()), Images={"shop_db": image} if image else {})
+
+    assert text in next(note.Message for note in plan.Notes if note.Kind == "database")
+
+
+@pytest.mark.parametrize(("level", "stops"), [("0.6.0", True), ("0.5.0", False)])
+def test_reported_entrypoint_turns_the_dump_into_a_stop_or_a_warning(shop, level, stops):
+    shop.set_level(CompatibilityLevel(level))
+    shop.deploy(stack(database()))
+
+    def report(tx):
+        for task in [*tx.tasks]:
+            tx.tasks.update(replace(task, status=replace(task.status, Image=WRAPPED)))
+
+    shop.call(shop.env.store.update(report))
+
+    settings = find_backup_settings(shop.view, ROWS.Source, "shop")
+    assert (settings.stops, bool(settings.dump)) == (stops, not stops)
+    plan = shop.plan(stack(database(labels={"skep.backup.schedule": "off"})))
+    assert ("its dumps may not load" in str(plan.Warnings)) != stops
+
+
 def test_plan_shows_only_the_parts_that_the_user_has_not_replaced(shop):
     own = VolumeOptions(Labels={"skep.backup.dump": "a", "skep.backup.load": "b"})
     spec = database(mount=replace(ROWS, VolumeOptions=own), labels={"skep.move.flush": "c"})
 
-    assert [note.Message for note in shop.plan(stack(spec)).Notes if note.Kind == "database"] == [
+    plan = shop.plan(stack(spec), Images={spec.Name: OFFICIAL})
+
+    assert [note.Message for note in plan.Notes if note.Kind == "database"] == [
         "the recipe for PostgreSQL provides one writer, a health check, a query for trial "
         "restores, password changes in the server"
     ]

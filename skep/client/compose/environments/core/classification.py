@@ -111,7 +111,7 @@ LABELS: Final[Mapping[str, Reach]] = _classify(
         backup.timezone backup.trial backup.trial-start
         built-database built-files built-from built-on built-with
         cleans-data database database.path dns.early drain.order expires failover from-image
-        generate generate.length generate.renew generate.timezone
+        generate generate.length generate.renew generate.timezone health
         host.gpus host.privileged host.security-opt
         http.allow-preflight http.allowed-addresses http.drain http.https-redirect http.maintenance
         http.maintenance.allowed-addresses http.maintenance.retry-after http.maintenance.text

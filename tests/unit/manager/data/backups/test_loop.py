@@ -10,6 +10,7 @@ from manager.data.repositories.core.records import forget_writer_id
 from manager.services.remove import remove_service
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import BackUpVolume, CheckRepository, ForgetSnapshots
 from skep.process.times import MINUTE_NS, from_api_time
@@ -32,6 +33,24 @@ def test_volume_is_backed_up_at_each_scheduled_time(shop):
         wait_for_minute(shop)
 
     assert [snapshot.Time[17:19] for snapshot in shop.restic.snapshots] == ["00", "00", "00"]
+
+
+def test_scheduled_backup_follows_the_image_that_a_task_reports_later(shop):
+    rows = volume("rows", schedule=MINUTELY)
+    shop.deploy(stack(app("db", rows, labels={"skep.database": "redis"})))
+    wait_for_minute(shop)
+
+    def report(tx):
+        image = ImageSettings(Entrypoint=("/wrapper.sh",))
+        for task in [*tx.tasks]:
+            tx.tasks.update(replace(task, status=replace(task.status, Image=image)))
+
+    before = shop.restic.list_steps(BackUpVolume)[-1]
+    shop.call(shop.env.store.update(report))
+    wait_for_minute(shop)
+
+    after = shop.restic.list_steps(BackUpVolume)[-1]
+    assert (bool(before.Dump), bool(after.Dump)) == (True, False)
 
 
 def test_missed_times_are_made_up_once(shop):

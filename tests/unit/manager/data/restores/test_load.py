@@ -9,6 +9,7 @@ from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_w
 from manager.state.queries.targets import is_target
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
+from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import LEASE_S
 from skep.api.types.tasks import TaskState
@@ -20,6 +21,9 @@ from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume
 
 PG = volume("shop_pg")
 IMAGE = "postgres"
+REPOSITORY = {
+    key: value for key, value in DUMP_LABELS.items() if not key.endswith(("dump", "load"))
+}
 
 
 def run_database(world, *mounts, labels=DUMP_LABELS):
@@ -84,6 +88,22 @@ def test_failed_load_shows_its_output_and_leaves_the_service(world) -> None:
     assert world.finish(plan).message.startswith("the command of skep.backup.load has failed")
     assert inspect_operation(world.env, plan.OperationID).Output == ["ERROR: [2Jsyntax"]
     assert (world.list_task_ids("db"), world.read(home)) == (before, data)
+
+
+def test_load_of_a_recipe_asks_for_the_images_options_and_names_a_remedy(world) -> None:
+    run_database(world, labels={**REPOSITORY, "skep.database": "redis"})
+    plan, task = start_load(world, Replace=True)
+
+    end(world, task, TaskState.FAILED)
+
+    assert IMAGE_OPTIONS_LABEL in task.service_labels
+    assert "--raw" in world.finish(plan).message
+
+
+def test_own_load_gets_only_the_services_command(world) -> None:
+    run_database(world, labels={**DUMP_LABELS, "skep.database": "redis"})
+
+    assert IMAGE_OPTIONS_LABEL not in start_load(world, Replace=True)[1].service_labels
 
 
 def test_load_whose_task_is_removed_counts_as_interrupted(world) -> None:

@@ -11,9 +11,11 @@ from manager.dispatcher.core.statuses import (
     InvalidReportedState,
     apply_report,
     check_report,
+    limit_image,
     limit_readiness,
 )
 from manager.state.objects.task import Task
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.readiness import MAX_PORTS, ReadinessReport
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
@@ -98,3 +100,10 @@ def test_report_on_ports_is_bounded_and_needs_schema_5() -> None:
 
     assert limit_readiness(reported, 4) == TaskStatus()
     assert len(limit_readiness(reported, 5).Readiness.OtherPorts) == MAX_PORTS
+
+
+def test_settings_of_an_image_need_schema_6_and_have_a_size_limit() -> None:
+    small, large = (TaskStatus(Image=ImageSettings(Cmd=("x" * n,))) for n in (10, 10_000))
+
+    assert limit_image(small, 6) == small
+    assert limit_image(small, 5) == limit_image(large, 6) == TaskStatus()

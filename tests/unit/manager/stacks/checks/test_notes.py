@@ -1,7 +1,12 @@
 """The managers show each of their guesses, unless the spec declares the answer."""
 
+import re
+
+import pytest
+
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import HealthConfig, Mount
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import StackDefaults
 from tests.stateful.specs import with_container
@@ -45,6 +50,24 @@ def test_port_of_the_gateway_gets_no_note_on_addresses(shop):
     notes = list_notes(shop, app("web", port=PORT, labels={"skep.http.port": "80"}))
 
     assert [kind for kind, _ in notes] == ["health", "update"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "image", "starts"),
+    [
+        ({}, None, ["its image cannot be read yet"]),
+        ({}, ImageSettings(IsPartial=True), ["its image cannot be read yet"]),
+        ({}, ImageSettings(), ["without a health check"]),
+        ({}, ImageSettings(HealthCheck=True, IsPartial=True), []),
+        ({"skep.health": "/up"}, None, []),
+    ],
+)
+def test_note_on_health_reads_the_image_or_says_that_it_cannot(shop, labels, image, starts):
+    images = {"shop_web": image} if image else {}
+
+    notes = shop.plan(stack(app("web", port=PORT, labels=labels)), Images=images).Notes
+
+    assert [re.split("[,;]", n.Message)[0] for n in notes if n.Kind == "health"] == starts
 
 
 def test_declarations_end_the_notes_of_a_server(shop):

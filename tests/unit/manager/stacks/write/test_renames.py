@@ -93,6 +93,17 @@ def test_renamed_project_is_told_which_stack_has_its_database(shop) -> None:
     assert (hazard.Name, hazard.Remedy) == ("", "if the project was renamed, deploy it as shop")
 
 
+@pytest.mark.parametrize(("image", "is_named"), [("v1:next", True), ("wiki", False)])
+def test_project_with_other_programs_is_not_taken_for_a_renamed_one(shop, image, is_named) -> None:
+    shop.deploy(stack(app("db", volume("shop_pg", PATH)), service("web")))
+    database = replace(app("db", volume("store_pg", PATH)), Name="store_db")
+    site = replace(service("web", image), Name="store_web")
+
+    notes = shop.plan(StackSpec(Name="store", Services=[database, site])).Notes
+
+    assert ("project" in [note.Kind for note in notes]) == is_named
+
+
 @pytest.mark.parametrize(("name", "is_named"), [("cart", True), ("blog", False)])
 def test_new_stack_learns_only_of_databases_in_its_own_scope(name, is_named) -> None:
     with closing(Teams()) as teams:

@@ -11,6 +11,7 @@ from skep.api.recipes.declared import find_database
 from skep.api.recipes.recipe import RECIPES
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
+from skep.api.types.image_settings import ImageSettings
 from skep.api.types.tasks import TaskSpec
 
 
@@ -64,3 +65,33 @@ def test_sqlite_loads_its_archive_with_uploads_and_a_plain_database(tmp_path, is
     with closing(sqlite3.connect(folder / "db")) as reader:
         assert reader.execute("SELECT * FROM t, pragma_journal_mode").fetchall() == [(1, "wal")]
     assert upload.exists() == is_archive
+
+
+def fit(kind, **image):
+    mount = Mount(Type="volume", Source="rows", Target="/data")
+    template = TaskSpec(ContainerSpec=ContainerSpec(Mounts=[mount]))
+    return find_database(template, {"skep.database": kind}, ImageSettings(**image))
+
+
+@pytest.mark.parametrize(
+    ("image", "reason"),
+    [
+        ({"Cmd": ("redis-server", "/etc/redis.conf")}, ""),
+        ({"Cmd": ("redis-server", "--cluster-enabled", "yes")}, "it has --cluster-enabled"),
+        ({"Cmd": ("--requirepass", "a")}, "it has --requirepass without REDISCLI_AUTH"),
+        ({"Cmd": ("--dir", "/rows")}, "it mounts no volume at /rows"),
+        (
+            {"Entrypoint": ("/wrapper.sh",)},
+            "its command or entrypoint is more than the server with options",
+        ),
+    ],
+)
+def test_settings_of_the_image_decide_whether_a_dump_works(image, reason):
+    assert fit("redis", **image).explain_no_dump() == reason
+
+
+def test_image_changes_the_path_but_neither_the_load_nor_the_passwords():
+    plain, derived = fit("mysql"), fit("mysql", Entrypoint=("/own",), Cmd=("--datadir=/data",))
+
+    assert derived.path == "/data"
+    assert (derived.build_load(), derived.sets_passwords) == (plain.build_load(), True)

@@ -1,7 +1,6 @@
 """Which notes a plan prints, and how."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -42,28 +41,3 @@ def test_guess_needs_all_notes(daemon, capsys, flags, is_shown):
 
     assert main([*COMMAND, *flags]) == 0
     assert ("Note (job)" in capsys.readouterr().err) == is_shown
-
-
-@pytest.mark.parametrize(
-    ("test", "is_shown"), [(["CMD", "true"], False), (["NONE"], True), (None, True)]
-)
-def test_health_check_of_the_image_refutes_the_note(daemon, capsys, test, is_shown):
-    Path("compose.yaml").write_text("services: {a: {image: web}}")
-    daemon.responses["/stacks/shop/plan"] = PLAN | {"Notes": [NOTES[0] | {"Kind": "health"}]}
-    daemon.responses["/images/web%3Alatest/json"] = {
-        "Config": {"Healthcheck": test and {"Test": test}}
-    }
-
-    assert main([*COMMAND, "--all-notes"]) == 0
-    assert ("Note (health)" in capsys.readouterr().err) == is_shown
-
-
-@pytest.mark.parametrize(("line", "is_shown"), [("HEALTHCHECK CMD true", False), ("", True)])
-def test_health_check_of_the_dockerfile_refutes_the_note(daemon, capsys, line, is_shown):
-    Path("compose.yaml").write_text("services: {a: {build: .}}")
-    Path("Dockerfile").write_text(f"FROM busybox\n{line}")
-    daemon.responses["/stacks/shop/builds/plan"] = [{"Source": "s", "Platforms": []}]
-    daemon.responses["/stacks/shop/plan"] = PLAN | {"Notes": [NOTES[0] | {"Kind": "health"}]}
-
-    assert main([*COMMAND, "--all-notes"]) == 0
-    assert ("Note (health)" in capsys.readouterr().err) == is_shown

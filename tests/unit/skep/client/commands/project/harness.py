@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
+from threading import Lock
 
 import pytest
 
@@ -29,6 +30,7 @@ class ManagerRoutes(dict[str, object]):
         env = replace(shop.env, image_tracker=lambda: tracker)
         self._daemon, self._shop, self._app = daemon, shop, create_test_app(env)
         self._app.state.open_stream = shop.leader.tunnels.open
+        self._lock = Lock()  # the client asks for its images in parallel
 
     def get(self, path: str) -> object | Callable[[BaseHTTPRequestHandler], None]:
         return super().get(path, self._respond)
@@ -39,7 +41,8 @@ class ManagerRoutes(dict[str, object]):
         request = ApiRequest(
             handler.command, path, query.encode(), headers, self._daemon.bodies[-1]
         )
-        response = self._shop.call(serve_local(self._app, request))
+        with self._lock:
+            response = self._shop.call(serve_local(self._app, request))
         handler.send_response_only(response.status)
         handler.send_header("Connection", "close")
         handler.end_headers()
