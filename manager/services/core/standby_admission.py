@@ -17,7 +17,8 @@ from manager.orchestrator.claims.core.consumers import (
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.mounts import DataKind, to_data_mount
 from manager.services.core.backup_admission import is_database_of
-from manager.services.core.backup_settings import find_backup_settings
+from manager.services.core.backup_settings import BackupSettings, find_backup_settings
+from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.replication import has_role_probe
@@ -90,11 +91,25 @@ def explain_no_copy(state: State, slots: Sequence[VolumeConsumer], volume: str, 
     if needs_one_moment(state, slots, volume, owner) and not (settings.dump and settings.load):
         return (
             "it holds a database, or its backups use a stop or hooks, so a copy of its live files "
-            "would be inconsistent: back it up with a dump instead of a stop, either with "
-            f"{DATABASE} or with {BACKUP_DUMP} and {BACKUP_LOAD}; or remove the label "
+            f"would be inconsistent: {advise_dump(state, settings)}; or remove the label "
             f"{STANDBY_INTERVAL}"
         )
     return ""
+
+
+def advise_dump(state: State, settings: BackupSettings) -> str:
+    """Return what a volume without a dump needs to get one."""
+    service = state.services.find(name=settings.service_name)
+    database = find_service_database(state, service.spec) if service else None
+    if database and (reason := database.explain_no_dump()):
+        return (
+            f"the recipe of {settings.service_name} makes no dump, since {reason}. Correct that, "
+            f"or set {BACKUP_DUMP} and {BACKUP_LOAD}"
+        )
+    return (
+        f"back it up with a dump instead of a stop, either with {DATABASE} or with {BACKUP_DUMP} "
+        f"and {BACKUP_LOAD}"
+    )
 
 
 def explain_no_takeover(state: State, slots: Sequence[VolumeConsumer]) -> str:

@@ -19,12 +19,12 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.same_node import find_member_node
 from manager.services.core.backup_settings import find_backup_settings
-from manager.services.core.standby_admission import needs_one_moment
+from manager.services.core.standby_admission import advise_dump, needs_one_moment
 from manager.state.objects.restore import CopyOrigin, DumpLoad, RestoredVolume
 from manager.state.objects.stack import DeployCopy
 from manager.state.queries.node_release import has_engine_0_5
 from skep.api.errors import Conflict
-from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
+from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.labels.table.databases import DATABASE
 
 
@@ -58,9 +58,8 @@ def plan_copy(
     settings = find_backup_settings(state, source.name, source.stack)
     if not settings.dump:
         raise Conflict(
-            f"the files of {source.name} cannot be copied while in use: in {source.stack}, back "
-            f"it up with a dump instead of a stop, either with {DATABASE} or with {BACKUP_DUMP} "
-            f"and {BACKUP_LOAD}"
+            f"the files of {source.name} cannot be copied while in use: in {source.stack}, "
+            f"{advise_dump(state, settings)}"
         )
     find_dump_container(state, settings, located)
     load = _require_load(state, volume)

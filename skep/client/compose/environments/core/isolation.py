@@ -20,8 +20,8 @@ _REMEDIES: Final = {
     f"`!override {{external: true, name: NAME}}` or {VOLUME_USE}=shared",
     ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
     f"{SHARED_FOLDERS}",
-    ResourceKind.SETTING: "override it (use `!override` for a list, and `off` for a backup), or "
-    "repeat it to share it",
+    ResourceKind.SETTING: "give it another value (a list needs `!override`), remove it with "
+    "`!reset null`, or repeat it to share it",
 }
 
 

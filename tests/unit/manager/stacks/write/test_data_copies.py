@@ -172,6 +172,15 @@ def test_files_of_an_undeclared_database_are_not_copied(shop):
     assert "blog_rows cannot be copied while in use" in plan(shop, DB).Errors[0]
 
 
+def test_refusal_names_the_setting_that_a_declared_database_lacks(shop):
+    sqlite = {"skep.database": "sqlite"}
+    deploy_source(shop, app("web", volume("blog_files"), labels=sqlite))
+
+    [error] = plan(shop, app("web", volume("shop_files"), labels=sqlite)).Errors
+
+    assert "makes no dump, since the label skep.database.path does not name its file" in error
+
+
 def test_source_does_not_pass_on_a_third_stacks_volume(shop):
     deploy_source(shop, name="shop_admin")
     deploy_source(shop, app("web", volume("shop_admin_files", ReadOnly=True)))

@@ -172,6 +172,12 @@ def test_own_overlay_shares_a_resource_deliberately(load, noun):
         (web("env_file: gone.env"), web("env_file: !override app.env")),
         (secret("file: gone.txt"), secret("file: key.txt")),
         (volume("x-skep: {backup.schedule: 0 3 * * *}"), volume("x-skep: {backup.schedule: off}")),
+        (volume("x-skep: {backup.schedule: 0 3 * * *}"), volume("x-skep: {backup: !reset null}")),
+        (
+            volume("x-skep: {backup: {schedule: 0 3 * * *}}"),
+            volume("x-skep: {backup: {schedule: !reset null}}"),
+        ),
+        (web("labels: [caddy=shop.test]"), web("labels: {caddy: !reset null}")),
     ],
 )
 def test_separate_resources_are_accepted(load, folder, text, overlay):
