@@ -15,6 +15,7 @@ from skep.api.ids import new_object_id
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.volume_operations import VolumeOperationKind as Kind
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.wire_version import build_version_plugins
 from skep.process.times import MINUTE_NS, SECOND_NS
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.restores.conftest import world
@@ -161,7 +162,7 @@ def test_node_of_an_older_release_gets_no_copy(world):
     home = world.run(app("web", volume(STANDBY)))
 
     def downgrade(node):
-        engine = replace(node.description.Engine, Plugins=node.description.Engine.Plugins[:-1])
+        engine = replace(node.description.Engine, Plugins=build_version_plugins(3))
         return replace(node, description=replace(node.description, Engine=engine))
 
     for node_id in {*NODES} - {home}:

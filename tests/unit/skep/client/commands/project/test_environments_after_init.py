@@ -31,8 +31,11 @@ def format_services(model, *, is_production=False):
         if not is_production:
             mounts = service.get("volumes", ())
             named = [m for m in mounts if str(m).partition(":")[0] in model.get("volumes", ())]
-            keys |= {"ports": RESET, "env_file": RESET, "volumes": f"!override {named}"}
+            keys |= dict.fromkeys(("ports", "env_file", "labels", "network_mode"), RESET)
+            keys |= {"volumes": f"!override {named}"}
         lines.append(f"  {name}: {{{', '.join(f'{k}: {v}' for k, v in keys.items())}}}")
+    networks = () if is_production else model.get("networks", ())
+    lines.append(f"networks: {{{', '.join(f'{key}: {{ipam: {RESET}}}' for key in networks)}}}")
     return "\n".join([*lines, ""])
 
 
