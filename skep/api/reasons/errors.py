@@ -27,6 +27,8 @@ class ErrorReason(StrEnum):
     """The request needs a container or a task."""
     DEPLOY_IN_PROGRESS = auto()
     BLOCKING_HAZARDS = auto()
+    REGISTRY_DENIED = auto()
+    """A registry wants a login. Docker's API has no status code for that."""
 
 
 parse_error_message: Final = create_parser(
@@ -43,5 +45,7 @@ parse_error_message: Final = create_parser(
         ErrorReason.NAMES_A_SERVICE: "it is a service",
         ErrorReason.DEPLOY_IN_PROGRESS: r"\Arevision \d+ of stack \S+ is still ",
         ErrorReason.BLOCKING_HAZARDS: r"\Astack \S+ was not changed, because of blocking hazards",
+        ErrorReason.REGISTRY_DENIED: "no basic auth credentials|unauthorized|denied: "
+        "|access denied|40[13] [UF]",
     }
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -23,10 +22,6 @@ from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.output.terminal import print_warnings
 
 _PARALLEL_LOOKUPS = 8
-# Docker's API has no distinct status code for registry auth failures, so match the message.
-_AUTH_ERROR = re.compile(
-    r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]"
-)
 
 
 class _ImageDescriptor(Struct, frozen=True):
@@ -157,7 +152,9 @@ def pin_images(
     unresolved = {
         name: error.message
         for name, error in errors.items()
-        if needs_digests and "@" not in images[name] and not _lacks_route(error)
+        if needs_digests
+        and "@" not in images[name]
+        and not _has_reason(error, ErrorReason.NO_ROUTE)
     }
     if warned := {name: error for name, error in errors.items() if name not in unresolved}:
         print_warnings(_describe_failures(warned, images, lookup.list_unchanged(stack)))
@@ -168,12 +165,14 @@ def pin_images(
         else service
         for service in stack.Services
     ]
-    denied = [name for name, error in errors.items() if _AUTH_ERROR.search(error.message)]
+    denied = [
+        name for name, error in errors.items() if _has_reason(error, ErrorReason.REGISTRY_DENIED)
+    ]
     return PinnedStack(replace(stack, Services=services), unresolved, denied)
 
 
-def _lacks_route(error: SkepError) -> bool:
-    return isinstance(error, ErrorResponse) and ErrorReason.NO_ROUTE in error.reasons
+def _has_reason(error: SkepError, reason: ErrorReason) -> bool:
+    return isinstance(error, ErrorResponse) and reason in error.reasons
 
 
 def _describe_failures(

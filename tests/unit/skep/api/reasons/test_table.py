@@ -95,6 +95,7 @@ MESSAGES = [
     (parse_error_message, ManagerRequired().message, {E.NOT_A_MANAGER}),
     (parse_error_message, StaleVersion().message, {E.OUT_OF_SEQUENCE}),
     (parse_error_message, CutOffManagerLeaves().message, {E.MANAGER_CUT_OFF}),
+    (parse_error_message, "unauthorized: authentication required", {E.REGISTRY_DENIED}),
     (parse_error_message, MANAGER_TIMEOUT_MESSAGE, {E.MANAGER_TIMEOUT}),
 ]
 
