@@ -27,8 +27,9 @@ def is_same_repository(first: ProjectOrigin, second: ProjectOrigin) -> bool | No
 
 
 def is_same_folder(first: ProjectOrigin, second: ProjectOrigin) -> bool:
-    """Return whether two projects lie in one folder, of a machine or of a repository."""
-    return not {*first.Folders}.isdisjoint(second.Folders)
+    """Return whether two projects lie in one folder, of a machine or of one known repository."""
+    common = {*first.Folders}.intersection(second.Folders)
+    return any(is_same_repository(first, second) or path.startswith("/") for path in common)
 
 
 def merge_origins(stored: ProjectOrigin | None, new: ProjectOrigin) -> ProjectOrigin:

@@ -89,6 +89,16 @@ def test_clone_deploys_the_stack_and_another_repository_does_not(project, enter)
     assert f"{FOREIGN}, from the repository" in project.skep(DEPLOY, 1)
 
 
+def test_repository_without_a_commit_is_not_taken_for_a_clone(project, enter):
+    enter("first", is_repository=True)
+    project.skep(DEPLOY)
+
+    enter("new")
+    git("init")
+
+    assert f"{FOREIGN}, from the folder" in project.skep(DEPLOY, 1)
+
+
 def test_older_defaults_warn_of_another_project(project, enter):
     enter("first")
     project.skep(f"{DEPLOY} --defaults 0.5.0")
