@@ -78,7 +78,8 @@ def _prune(changeset: Changeset, request: StackDeployRequest) -> None:
         if (kind, name) not in declared and (request.Prune or is_leftover):
             _mark_for_pruning(changeset, kind, name, object_id)
         elif (kind, name) not in declared and kind == "service":
-            changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
+            text = "it is not in the file or its active profiles, and stays: --prune removes it"
+            changeset.warn(kind, name, [text])
 
 
 def _prepare_services(

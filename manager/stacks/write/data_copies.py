@@ -261,7 +261,8 @@ def _plan_cleaning(
     if not jobs:
         raise Conflict(
             f"the copy in {', '.join(sorted(claim.source for claim in claims))} is not cleaned: "
-            f"deploy a job with the label {CLEANS_DATA}, or remove the stack and its volumes"
+            f"deploy a job with the label {CLEANS_DATA} (--clean-with JOB also finds it in a "
+            "profile), or remove the stack and its volumes"
         )
     dependencies = build_graph(stack, specs).collect_dependencies(jobs)
     for service in list_services(tx, stack):

@@ -30,6 +30,8 @@ def _revoke(args: argparse.Namespace) -> None:
     result = connect(args).post(path, RevokeResponse, body=body)
     lines = [f"Version {item.Version} of {item.Name} is revoked." for item in result.Erased]
     lines = lines or [f"Version {args.number} of {args.name} was already revoked."]
+    if result.Erased and all(item.Version != args.number for item in result.Erased):
+        lines.append(f"Version {args.number} had the same content, and is revoked too.")
     if result.Variables:
         names = ", ".join(result.Variables)
         lines.append(

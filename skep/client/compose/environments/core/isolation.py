@@ -18,10 +18,10 @@ _REMEDIES: Final = {
     ResourceKind.NAME: "give it another name, as with ${SKEP_ENV}",
     ResourceKind.VOLUME: "rename it, as with ${SKEP_ENV}, or share it with "
     f"`!override {{external: true, name: NAME}}` or {VOLUME_USE}=shared",
-    ResourceKind.FOLDER: "mount a volume, or a path with ${SKEP_ENV}, or share it with `:ro` or "
-    f"{SHARED_FOLDERS}",
-    ResourceKind.SETTING: "give it another value (a list needs `!override`), remove it with "
-    "`!reset null`, or repeat it to share it",
+    ResourceKind.FOLDER: "mount a volume, or a separate path with ${SKEP_ENV}, or share it with "
+    f"`:ro` or {SHARED_FOLDERS}",
+    ResourceKind.SETTING: "give it another value (a list or a mapping needs `!override`), remove "
+    "it with `!reset null`, or repeat it to share it",
 }
 
 
@@ -59,8 +59,16 @@ def iter_conflicts(own: Footprint, others: Sequence[Footprint]) -> Iterator[Isol
             if not is_reported and not _may_share(mine, own_files, is_invited):
                 reported.add((mine.identity, is_new))
                 problem = f"{own.environment.display_name} would share the {mine.noun} with {name}"
-                text = f"{problem}: in {place}, {_REMEDIES[mine.kind]}"
+                if mine.identity != theirs.identity:  # one folder contains the other
+                    problem += f", which has the {theirs.noun}"
+                text = f"{problem}: in {place}, {_choose_remedy(mine.kind, is_sibling)}"
                 yield IsolationFault(mine.location, text, is_new)
+
+
+def _choose_remedy(kind: ResourceKind, is_sibling: bool) -> str:
+    if is_sibling and kind is ResourceKind.PORT:  # all names of a pattern have one overlay
+        return "write `ports: !reset []`, and give it a host name with ${SKEP_ENV}"
+    return _REMEDIES[kind]
 
 
 def _may_share(resource: Resource, own_files: Collection[str], is_invited: bool) -> bool:
