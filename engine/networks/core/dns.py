@@ -141,8 +141,8 @@ class DnsDirectory:
     def find(self, view: DnsView, query: str) -> list[DnsEntry]:
         """Search the networks in order, and return the entries of the first match for a name.
 
-        A service of the task's own stack comes first, since stacks that share a network may give
-        their services the same short names.
+        A service of the task's own stack comes first, by its full name: on a shared network, its
+        short name may be missing, or belong to other stacks too.
         """
         first: list[DnsEntry] = []
         for network_id, network_name in view.networks:
@@ -150,10 +150,9 @@ class DnsDirectory:
             names = self._names.get(network_id, {})
             if name not in names:
                 name = name.removesuffix(f".{network_name.lower()}") or name
-            entries = [*names.get(name, {}).values()]
-            if own := [entry for entry in entries if _is_own_service(view, entry, name)]:
-                return own
-            first = first or entries
+            if view.stack and (own := names.get(_qualify(view.stack, name))):
+                return [*own.values()]
+            first = first or [*names.get(name, {}).values()]
         return first
 
     def reverse_lookup(self, view: DnsView, address: str) -> str:
@@ -168,10 +167,10 @@ class DnsDirectory:
         return ""
 
 
-def _is_own_service(view: DnsView, entry: DnsEntry, name: str) -> bool:
-    """Return whether an entry is the service that has this name in the file of a task's stack."""
-    service_name = entry.names[0].lower().removeprefix(TASKS_PREFIX)
-    return service_name == f"{view.stack}_{name.removeprefix(TASKS_PREFIX)}"
+def _qualify(stack: str, name: str) -> str:
+    """Return the full name of a stack's service, or of its tasks, given the name in its file."""
+    prefix = TASKS_PREFIX if name.startswith(TASKS_PREFIX) else ""
+    return f"{prefix}{stack}_{name.removeprefix(prefix)}"
 
 
 def answer_query(

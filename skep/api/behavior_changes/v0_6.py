@@ -45,6 +45,12 @@ OUTSIDE_SETTINGS: Final = _stack_default(
     "is deployed, with a warning",
     "is refused",
 )
+PRIVATE_SHORT_NAMES: Final = _stack_default(
+    "a service's short name on an external network, in an environment whose stack does not have "
+    "the project's name",
+    "resolves for all stacks on that network",
+    "resolves only for its own stack, unless `aliases` lists it",
+)
 DECLARED_CLEANING: Final = _stack_default(
     "a data copy without `--clean-with` or `clean-with`",
     "is made, with a warning",

@@ -19,6 +19,7 @@ import msgspec
 
 from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.behavior_changes.v0_5 import PRIVATE_BUILD_FILES
+from skep.api.behavior_changes.v0_6 import PRIVATE_SHORT_NAMES
 from skep.api.types.environments import StackEnvironment
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.plan_notes import PlanNote
@@ -331,7 +332,12 @@ def _load(request: LoadRequest, settings: StackSettings, dialect: Dialect) -> Lo
         reference["file"]: request.files.read_bytes(reference["file"], reference.locate("file"))
         for reference in iterate_file_references(model)
     }
-    namespace, project_settings = Namespace(name, model, report), None
+    shares_short_names = (
+        request.selection is None
+        or name == request.selection.declarations.project_name
+        or not settings.Defaults.includes(PRIVATE_SHORT_NAMES)
+    )
+    namespace, project_settings = Namespace(name, model, report, shares_short_names), None
     builds = take_builds(
         namespace,
         {key: all_services[key] for key in sorted(inactive)},

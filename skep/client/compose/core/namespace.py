@@ -21,11 +21,15 @@ _FILE_NAME: Final = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,62}[a-zA-Z0-9])?
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """A stack's name, and the merged model that defines its objects."""
+    """A stack's name, and the merged model that defines its objects.
+
+    shares_short_names:  other stacks on an external network reach the services by their keys.
+    """
 
     name: str
     model: Section
     report: Report
+    shares_short_names: bool = True
 
     def qualify(self, key: str) -> str:
         """Prefix a compose file key with the stack's name: `web` becomes `shop_web`."""

@@ -269,12 +269,16 @@ def _convert_networks(
             text = "cannot be combined with networks"
             namespace.report.reject(service.locate("network_mode"), text)
         return [NetworkAttachmentConfig(Target=service["network_mode"])]
+    # A task finds its stack's services without an alias, unless their names had to be changed.
+    is_renamed = namespace.qualify_service(name) != namespace.qualify(name)
     attachments = []
     for key, attachment in get_attachments(service).items():
-        target, _ = namespace.find("networks", key, attachment.location)
+        target, network = namespace.find("networks", key, attachment.location)
         user_aliases = attachment.get("aliases", [])
         extra_aliases = [alias for alias in aliases.get(key, ()) if alias not in user_aliases]
-        implicit_aliases = [] if target in PREDEFINED_NETWORKS else [*extra_aliases, name]
+        if namespace.shares_short_names or not network.get("external") or is_renamed:
+            extra_aliases.append(name)
+        implicit_aliases = [] if target in PREDEFINED_NETWORKS else extra_aliases
         attachments.append(
             NetworkAttachmentConfig(
                 Target=target,

@@ -167,7 +167,7 @@ def _iter_networks(namespace: Namespace, service: Section) -> Iterator[Resource]
         for alias, location in aliases.items():
             resource = _build(ResourceKind.NAME, f"alias {alias} on the {network.noun}", location)
             yield replace(resource, is_default=network.is_default)
-        # A service's own name is no resource, since a task looks it up in its own stack first.
+        # A service's short name is no resource, since only the main environment shares it.
         hostname = service.get("hostname", "")
         if hostname and not _UNIQUE_TEMPLATE.search(hostname):
             noun = f"task's name {hostname} on the {network.noun}"

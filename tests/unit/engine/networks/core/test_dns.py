@@ -52,6 +52,16 @@ def test_name_alias_and_short_id_resolve_with_or_without_network_suffix(
     assert resolve(directory, name, AAAA) == ["fd00::2"]
 
 
+def test_service_without_an_alias_has_its_short_name_only_in_its_stack():
+    directory = DnsDirectory()
+    directory.put("infra", {"n1": DnsEntry(("infra_db", "db"), "10.1.0.1")})
+    directory.put("preview", {"n1": DnsEntry(("shop-pr-1_db",), "10.1.0.2")})
+
+    views = [replace(VIEW, stack=stack) for stack in ("shop", "shop-pr-1")]
+
+    assert [resolve(directory, "db", view=view) for view in views] == [["10.1.0.1"], ["10.1.0.2"]]
+
+
 @pytest.mark.parametrize("own_network", ["n1", "n2"])
 @pytest.mark.parametrize("prefix", ["", "tasks."])
 def test_service_of_the_own_stack_hides_other_services_of_its_name(own_network, prefix):

@@ -177,6 +177,7 @@ def test_own_overlay_shares_a_resource_deliberately(load, noun):
             volume("x-skep: {backup: {schedule: 0 3 * * *}}"),
             volume("x-skep: {backup: {schedule: !reset null}}"),
         ),
+        (secret("environment: HOME"), "secrets: {key: !override {file: key.txt}}"),
         (web("labels: [caddy=shop.test]"), web("labels: {caddy: !reset null}")),
     ],
 )
@@ -197,6 +198,42 @@ def test_separate_resources_are_accepted(load, folder, text, overlay):
 def test_resource_is_recognized_in_another_spelling(load, production, staging, noun):
     with pytest.raises(ComposeError, match=f"{noun} with production"):
         load("staging", web(), production=production, staging=staging)
+
+
+def test_previews_are_not_advised_to_choose_another_port(load):
+    with pytest.raises(ComposeError, match=r"other names of pr-\*: .* give it a host name"):
+        load("pr-1", web(), preview=web("ports: ['9101:80']"))
+
+
+def test_refusal_names_the_folder_that_contains_an_environments_own(load):
+    production, staging = web("volumes: [/srv:/d]"), web("volumes: [/srv/$SKEP_ENV:/d]")
+
+    with pytest.raises(ComposeError, match="with production, which has the folder /srv:"):
+        load("staging", web(), production=production, staging=staging)
+
+
+@pytest.mark.parametrize(
+    ("environment", "keys", "defaults", "aliases"),
+    [
+        ("production", "", StackDefaults.V0_6, ["web"]),
+        ("staging", "", StackDefaults.V0_6, []),
+        ("pr-1", "", StackDefaults.V0_6, []),
+        ("staging", "aliases: [web]", StackDefaults.V0_6, ["web"]),
+        ("staging", "", StackDefaults.V0_5, ["web"]),
+    ],
+)
+def test_only_the_main_environment_shares_its_short_names(
+    load, folder, environment, keys, defaults, aliases
+):
+    folder.write("production.env", "")
+    proxy = "networks: {proxy: {external: true}}"
+    text = web("networks: [default, proxy]", proxy)
+    staging = web(f"networks: {{proxy: {{{keys}}}}}", proxy)
+
+    loaded = load(environment, text, defaults=defaults, staging=staging, preview=proxy)
+
+    shared, own = loaded.spec.Services[0].TaskTemplate.Networks
+    assert (shared.Aliases, "web" in own.Aliases) == (aliases, True)
 
 
 def test_environments_on_two_clusters_may_repeat_a_stack_and_a_port(load):
