@@ -157,9 +157,13 @@ def results(request: pytest.FixtureRequest, tmp_path_factory) -> Results:
 
 @pytest.mark.parametrize("case", ["old client", "new client", "old stack"])
 def test_script_has_the_results_of_its_release(results: Results, case: str) -> None:
-    lines = without_added_fields(results.upgraded[case], results.released)
+    expected = results.released
+    if case == "new client":  # `PRIVATE_VALUES` holds at every level
+        expected = expected.replace("Env.RELEASE: 1 -> 2", "Env.RELEASE: (hidden) -> (hidden)")
 
-    assert lines == results.released.splitlines(), results.errors
+    lines = without_added_fields(results.upgraded[case], expected)
+
+    assert lines == expected.splitlines(), results.errors
 
 
 def test_script_shows_what_distinguishes_the_releases(results: Results) -> None:
