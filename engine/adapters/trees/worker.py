@@ -29,6 +29,8 @@ import errno
 import os
 import sys
 
+from engine.adapters.worker_root import confine_worker
+
 TYPE_CHECKING = False  # `typing` is slow to import
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -68,7 +70,7 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
     from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
     from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
-    chroot_into(int(root))
+    _confine(int(root))
     output = TarWriter(1)
     Packer(output, IdMaps.from_text(ids)).add_path(path, os.fsencode(name))
     output.finish()
@@ -79,7 +81,7 @@ def _pack_rootfs(ids: str, root: str) -> None:
     from engine.adapters.trees.tarwriter import TarWriter  # noqa: PLC0415 per operation
     from engine.core.id_maps import IdMaps  # noqa: PLC0415 per operation
 
-    chroot_into(int(root))
+    _confine(int(root))
     output = TarWriter(1)
     Packer(output, IdMaps.from_text(ids)).add_tree(os.open("/", os.O_RDONLY | os.O_DIRECTORY), b"")
     output.finish()
@@ -127,7 +129,7 @@ def _extract(
     if ids.startswith(NAMESPACE_PREFIX):
         _enter_user_namespace(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
-    chroot_into(int(root))
+    _confine(int(root))
     received = chunks = chain((head,), chunks)
     if compression:
         chunks = source.decompress_stream(lambda _: bytes(next(received, b"")), zstd_path)
@@ -186,12 +188,17 @@ def _parse_placeholders(text: str) -> frozenset[bytes]:
 def _open_layers_and_chroot(upper: str, lowers: tuple[str, ...]) -> tuple[int, list[int]]:
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
     descriptors = [os.open(path, flags) for path in (upper, *lowers)]
-    chroot_into(descriptors[0])
+    _confine(descriptors[0])
     return descriptors[0], descriptors[1:]
 
 
+def _confine(root: int) -> None:
+    os.fchdir(root)
+    confine_worker(".")
+
+
 def chroot_into(root: int) -> None:
-    """Chroot into an open directory; if the thread has unshared CLONE_FS, only it is affected."""
+    """Chroot a thread that has unshared CLONE_FS into an open directory."""
     os.fchdir(root)
     os.chroot(".")
     os.chdir("/")

@@ -49,6 +49,7 @@ def main(arguments: list[str]) -> str | None:
     from engine.adapters.unpacking import applier  # noqa: PLC0415 must be loaded before chroot
     from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
+    from engine.adapters.worker_root import confine_worker  # noqa: PLC0415 needs sys.path
     from engine.core.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
@@ -63,9 +64,7 @@ def main(arguments: list[str]) -> str | None:
     unlisted_fd = os.open(
         f"{directory}/../unlisted", os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC, 0o600
     )
-    os.chroot(directory)
-    os.chdir("/")
-    os.umask(0)
+    confine_worker(directory)
     try:
         source: sources.MappedFileSource | sources.StreamSource
         if digest is None and head:

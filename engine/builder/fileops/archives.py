@@ -21,6 +21,7 @@ from engine.adapters.unpacking.source import (
     detect_compression,
     load_decompressor,
 )
+from engine.adapters.worker_root import confine_worker
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import open_source
 from engine.core.id_maps import IdMaps
@@ -151,10 +152,7 @@ class ArchiveUnpacker:
             data = f"lowerdir=below,upperdir=upper,workdir=work{options}"
             mount("overlay", "root", "overlay", 0, data)
             root = "root"
-        os.chdir(root)
-        os.chroot(".")
-        os.chdir("/")
-        os.umask(0)
+        confine_worker(root)
 
 
 def open_archive(root: int, path: str) -> int | None:
