@@ -35,6 +35,7 @@ _READ_SLICE_S: Final = 0.002
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
 # TCP doubles its retransmission timeout on each loss, so this tolerates three consecutive losses.
 _PING_TIMEOUT_ROUND_TRIPS: Final = 20
+_TCP_NOTSENT_LOWAT: Final = 25  # conda-forge's Python lacks the name
 _KERNEL_UNSENT_BYTES: Final = 128 << 10
 STALL_TIMEOUT_S: Final = 20.0
 """How long a stalled event loop or a slow link may delay a ping ACK."""
@@ -105,9 +106,7 @@ class Connection(ABC, Generic[CallT]):
     def limit_kernel_backlog(self) -> None:
         """Limit the kernel's send queue, since queued data cannot be recalled on a slow link."""
         if not self.is_closed:
-            self.socket.setsockopt(
-                socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES
-            )
+            self.socket.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES)
 
     async def wait_writable(self) -> None:
         """Wait until output was sent, a window may have grown, or a call has ended."""

@@ -10,6 +10,7 @@ immediately, so that the next daemon can bind the ports; open TCP connections co
 
 from __future__ import annotations
 
+import array  # noqa: F401 - for `recv_fds`: `nobody` may lack access to Python's files
 import contextlib
 import os
 import resource

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from skep.process import linux
 from tests.support.forking import stub
 from tests.support.forking.server import MODULES, select_fixed_variables
 from tests.support.waiting import wait_until
@@ -38,7 +39,7 @@ class ForkedProcess:
         self._pidfd: int | None = None
         self._lock = threading.Lock()
         with suppress(ProcessLookupError):
-            self._pidfd = os.pidfd_open(pid)
+            self._pidfd = linux.pidfd_open(pid)
 
     def poll(self) -> int | None:
         return self.wait() if self._wait_for_program(0) else None
@@ -53,7 +54,7 @@ class ForkedProcess:
     def send_signal(self, number: int) -> None:
         with self._lock, suppress(ProcessLookupError):
             if self._pidfd is not None:
-                signal.pidfd_send_signal(self._pidfd, number)
+                linux.pidfd_send_signal(self._pidfd, number)
 
     def terminate(self) -> None:
         self.send_signal(signal.SIGTERM)

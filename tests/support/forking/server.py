@@ -21,6 +21,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from skep.process import linux
 from tests.support.forking.inherit import Unusual, inherit_state
 
 MODULES = {
@@ -79,7 +80,7 @@ def _serve(program: str, listener: socket.socket) -> socket.socket:
                     os.close(pidfd)
                     other.close()
                 return connection
-            connections[pidfd := os.pidfd_open(pid)] = connection
+            connections[pidfd := linux.pidfd_open(pid)] = connection
             poller.register(pidfd, select.POLLIN)
             poller.register(connection, select.POLLHUP)
         elif fd in connections:
@@ -88,12 +89,12 @@ def _serve(program: str, listener: socket.socket) -> socket.socket:
             poller.unregister(fd)
             (pidfd,) = (pidfd for pidfd, other in connections.items() if other.fileno() == fd)
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                linux.pidfd_send_signal(pidfd, signal.SIGKILL)
     sys.exit()
 
 
 def _report_exit(pidfd: int, connection: socket.socket, poller) -> None:
-    result = os.waitid(os.P_PIDFD, pidfd, os.WEXITED)
+    result = os.waitid(linux.P_PIDFD, pidfd, os.WEXITED)
     code = result.si_status if result.si_code == os.CLD_EXITED else -result.si_status
     with suppress(OSError):
         connection.send(b"exited %d" % code)

@@ -3,17 +3,22 @@
     python -IS stub.py SOCKET REPORT_FD COMMAND...
 
 The program's PID is written to REPORT_FD, unless that is `-`. If the server refuses, the stub
-writes 0 and executes the command. It imports only modules in C, to start within 10 ms.
+writes 0 and executes the command. It imports few modules, to start quickly.
 """
 
 import _signal
 import _socket
+import ctypes
 import marshal
 import os
 import sys
 
 PROGRAM_FD = 0
 """The descriptor at which the stub keeps a pidfd of the program."""
+
+# conda-forge's Python does not wrap these calls.
+_SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434
+_syscall = ctypes.CDLL(None).syscall
 
 
 def _list_inherited_fds(report_fd):
@@ -41,10 +46,7 @@ def _report(fd, pid):
 
 
 def _send_signal(number, _frame=None):
-    try:  # noqa: SIM105 - contextlib is slow to import
-        _signal.pidfd_send_signal(PROGRAM_FD, number)
-    except ProcessLookupError:
-        pass
+    _syscall(_SYS_PIDFD_SEND_SIGNAL, PROGRAM_FD, number, None, 0)  # it may have ended
 
 
 def _exit_with(code):
@@ -67,7 +69,7 @@ def _main(path, report_fd, *command):
         os.execv(command[0], command)
     for fd in fds:
         os.close(fd)  # a pipe must end with the program
-    os.dup2(os.pidfd_open(pid), PROGRAM_FD)
+    os.dup2(_syscall(_SYS_PIDFD_OPEN, pid, 0), PROGRAM_FD)
     for number in (_signal.SIGTERM, _signal.SIGINT, _signal.SIGHUP):
         _signal.signal(number, _send_signal)
     server.send(b"run")
