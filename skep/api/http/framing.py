@@ -51,6 +51,11 @@ _UPGRADE_HEADER = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
 _UPGRADE_REQUEST = re.compile(rb"\r\n(?:upgrade:|connection:[^\r\n]*\bupgrade\b)", re.IGNORECASE)
 
 
+def _with_host(head: bytes) -> bytes:
+    """Add the `Host` header that uvicorn requires, and that hand-written clients omit."""
+    return head if b"\r\nhost:" in head.lower() else head[:-2] + b"Host:\r\n\r\n"
+
+
 class RequestPhase(Enum):
     """The parsing state of a connection's current request."""
 
@@ -196,7 +201,8 @@ class FramingProtocol(asyncio.Protocol):
             if not message.get("more_body"):
                 self._finish_response()
 
-        scope["headers"] = scope["headers"][: self._parser.header_count]  # without the trailers
+        # Without the trailers, or an added `Host`.
+        scope["headers"] = scope["headers"][: self._parser.header_count]
         scope["state"] |= self._request_state
         scope["extensions"] = {CONNECTION_EXTENSION: self}
         if self._parser.has_authorization:
@@ -247,7 +253,7 @@ class FramingProtocol(asyncio.Protocol):
         self._has_unread_body = False
         self._is_responding = self._uvicorn_transport.is_head_pending = True
         assert self._uvicorn is not None
-        self._uvicorn.data_received(head)
+        self._uvicorn.data_received(_with_host(head))
 
     def _consume_sized(self, data: bytes) -> bytes:
         body = data[: self._remaining_body_bytes]
