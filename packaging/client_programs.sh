@@ -37,16 +37,16 @@ install_tool() { # install_tool NAME PACKAGE...
 }
 
 need_go() {
-    go version 2>/dev/null | grep -qE 'go1\.(2[5-9]|[3-9][0-9])' || install_tool "Go 1.25 or newer" go-nocgo=1.26
+    go version 2>/dev/null | grep -qE 'go1\.(2[7-9]|[3-9][0-9])' || install_tool "Go 1.27 or newer" go-nocgo=1.27
 }
 
 need_maven() {
-    { command -v mvn && command -v javac; } >/dev/null || install_tool "Maven with a JDK" maven openjdk=17
+    { command -v mvn && command -v javac; } >/dev/null || install_tool "Maven with a JDK" maven openjdk=25
 }
 
 need_node() {
-    { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; } >/dev/null 2>&1 ||
-        install_tool "Node.js 20 or newer" nodejs=22
+    { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; } >/dev/null 2>&1 ||
+        install_tool "Node.js 26 or newer" nodejs=26
 }
 
 # Each install_PART runs in the part's directory, which has a copy of tests/clients/jobs/PART.
@@ -89,17 +89,26 @@ install_mariadb() {
     ln -s tree/usr env
 }
 
-install_gunicorn() { # with a driver for PostgreSQL
-    "$top/../../.venv/bin/python" -m pip install -q --disable-pip-version-check --only-binary=:all: \
+install_gunicorn() { # with a driver for PostgreSQL; needs system_python
+    "$top/system_python/env/bin/pip" install -q --disable-pip-version-check --only-binary=:all: \
         --target env gunicorn==27.0.1 psycopg2-binary==2.9.13
 }
 
-install_patroni() { # with its libraries, and the etcd of Debian 13
-    local pip=("$top/../../.venv/bin/python" -m pip install -q --disable-pip-version-check --target env/lib)
-    "${pip[@]}" patroni==4.1.6 python-etcd==0.4.5 psycopg2-binary==2.9.13 cryptography==50.0.2
+install_patroni() { # with its libraries, and the etcd of Debian 13; needs system_python
+    local pip=("$top/system_python/env/bin/pip" install -q --disable-pip-version-check --target env/lib)
+    "${pip[@]}" patroni==4.1.6 python-etcd==0.4.5 psycopg2-binary==2.9.13 cryptography==51.0.1
     "$top/../../packaging/take_packages.sh" trixie "$PWD/tree" 'etcd-server=3.5.*' ||
         fail "cannot download Debian's package of etcd; this needs apt-get and dpkg."
     install -D -t env/bin tree/usr/bin/etcd
+}
+
+install_system_python() { # the distribution's, on which earlier releases and the members of a group run
+    local own=$top/../../.venv/bin/python python=/usr/bin/python3
+    "$python" -c 'import ensurepip, tomllib' 2>/dev/null || python=$own
+    "$python" -m venv env
+    "$own" "$top/../../packaging/deb/collect.py" skep-engine >needed
+    env/bin/pip install -q --disable-pip-version-check -c "$top/../../constraints.txt" \
+        -r needed immutables==0.21 pyroute2 'setuptools>=77'
 }
 
 install_rclone() { # an S3 server; Debian's rclone is too old to be one
@@ -237,7 +246,11 @@ install_moby() { build_go; }
 install_cadvisor() { build_go; }
 
 fingerprint() { # the part's function, and the files that it installs from
-    { declare -f "install_$1"; cat "$jobs/$1"/{go.mod,*.go,package.json,pom.xml} 2>/dev/null || true; } | sha256sum
+    {
+        declare -f "install_$1"
+        cat "$jobs/$1"/{go.mod,*.go,package.json,pom.xml} 2>/dev/null || true
+        [ "$1" != system_python ] || cat constraints.txt
+    } | sha256sum
 }
 
 [ $# -gt 0 ] || set -- conda prometheus python node java moby cadvisor windows

@@ -14,8 +14,8 @@ is_usable_python() { # a Python that is new enough and can create virtual enviro
 
 find_python() {
     local name
-    # The distribution's Python is optimized. A default build from source needs a quarter more time.
-    for name in "${PYTHON:-}" /usr/bin/python3 python3 python3.13 python3.12 python3.11; do
+    # A bare server has only its distribution's Python, on which the Debian package runs too.
+    for name in "${PYTHON:-}" "python$(cat .python-version 2>/dev/null || echo 3)" /usr/bin/python3 python3 python3.1{4,3,2,1}; do
         if [ -n "$name" ] && command -v "$name" >/dev/null && is_usable_python "$name"; then
             echo "$name"
             return
@@ -50,7 +50,7 @@ else
     python=$(find_python || install_python) || {
         echo "Skep needs Python 3.11 or newer with venv and ensurepip:" >&2
         echo "  apt-get install python3-venv      (Ubuntu 22.04: python3.11-venv)" >&2
-        echo "or name one:  make up PYTHON=/path/to/python3.12" >&2
+        echo "or name one:  make up PYTHON=/path/to/python3.15" >&2
         exit 1
     }
     echo "Making $venv with $("$python" --version)"

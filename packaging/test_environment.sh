@@ -13,8 +13,9 @@ leave_out() { # leave_out REASON PROGRAM...
 
 packaging/system_packages.sh test
 packaging/environment.sh dev
+packaging/client_programs.sh system_python
 packaging/site_tools.sh
-if command -v npm >/dev/null || [ "$(id -u)" -eq 0 ]; then packaging/dashboard_tools.sh; fi
+if command -v npm >/dev/null || [ "$(id -u)" -eq 0 ]; then packaging/dashboard_tools.sh files; fi
 if grep -qsx ID=debian /etc/os-release; then
     packaging/docker_plugins.sh >/dev/null
     packaging/other_builders.sh docker-26.1

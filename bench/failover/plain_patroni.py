@@ -7,7 +7,6 @@ import os
 import secrets
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -20,6 +19,7 @@ from skep.postgres_member.core import config
 from tests.integration.cluster.lan import Lan
 from tests.integration.failover.group import PASSWORD, SLOTS, TIMEOUT_S
 from tests.integration.failover.images import find_libraries
+from tests.integration.node.program_layers import find_system_python
 from tests.support.programs import require_program
 from tests.support.waiting import wait_until
 
@@ -50,7 +50,7 @@ def run_plain_patroni(settings: Mapping[str, str]) -> Iterator[DatabaseClient]:
             for number in range(lan.size):
                 path = folder / f"patroni-{number}.json"
                 path.write_text(json.dumps(_build_patroni_config(lan, number, folder, settings)))
-                patroni = [str(Path(sys.executable).resolve()), "-SB", "-m", "patroni", str(path)]
+                patroni = [str(find_system_python()[0]), "-SB", "-m", "patroni", str(path)]
                 for command in (_build_etcd_command(lan, number), patroni):
                     processes.append(stack.enter_context(_start(lan, number, folder, command)))
 

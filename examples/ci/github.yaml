@@ -36,9 +36,9 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
-      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.5 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - id: deploy
         run: skep deploy --env "pr-$NUMBER" --ttl 3d --prune --replace --markdown "$RUNNER_TEMP/comment.md"
@@ -59,9 +59,9 @@ jobs:
     permissions: {id-token: write}
     steps:
       - uses: actions/setup-python@v6
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
-      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.5 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep stack rm "shop-pr-$NUMBER"
 
@@ -77,9 +77,9 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
-      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.5 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: skep deploy --env staging --prune --queue --markdown "$GITHUB_STEP_SUMMARY"
 
@@ -94,9 +94,9 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - run: pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
-      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+      - run: pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.5 wsproto==1.3.2
       - run: skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider github --use
       - run: >-
           skep deploy --env production --from staging --prune --queue --until-paused

@@ -9,13 +9,13 @@ variables:
 
 .skep: &skep
   stage: deploy
-  image: python:3.13
+  image: python:3.15
   timeout: 45m
   id_tokens:
     SKEP_ID_TOKEN: {aud: "https://skep.example.com"}
   before_script:
     - pip install --no-deps --require-hashes "$SKEP_WHEEL#sha256=$SKEP_SHA256"
-    - pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.3 wsproto==1.3.2
+    - pip install h11==0.16.0 msgspec==0.23.0 pyyaml==6.0.5 wsproto==1.3.2
     - skep login "$CLUSTER" --ca-fingerprint "$CA_FINGERPRINT" --provider gitlab --use
 
 preview:

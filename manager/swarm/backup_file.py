@@ -79,8 +79,8 @@ def format_key(key: bytes) -> str:
 def parse_key(text: str) -> bytes:
     """Return the key from its text form. Errors: BadBackupKey."""
     try:
-        raw = text.strip().removeprefix(_KEY_PREFIX).encode()
-        key = base64.b64decode(raw + b"=" * (-len(raw) % 4), altchars=b"-_", validate=True)
+        raw = text.strip().removeprefix(_KEY_PREFIX).replace("-", "+").replace("_", "/")
+        key = base64.b64decode(raw + "=" * (-len(raw) % 4), validate=True)
     except ValueError:
         key = b""
     if not text.strip().startswith(_KEY_PREFIX) or len(key) != _KEY_BYTES:

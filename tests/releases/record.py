@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
-from tests.integration.cluster.releases import UpgradableHost, cache_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release, find_python
 from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import ImageSpec, busybox_layer, docker_archive
 from tests.manual import shell
@@ -72,7 +72,7 @@ def _fill_registry(registry: LanRegistry) -> str:
 def write_command(source: Path, bin_dir: Path) -> Path:
     """Write a `skep` command that runs this source; return its directory."""
     bin_dir.mkdir()
-    python, path = shlex.quote(sys.executable), shlex.quote(str(source))
+    python, path = shlex.quote(find_python(source)), shlex.quote(str(source))
     (bin_dir / "skep").write_text(f'#!/bin/sh\nPYTHONPATH={path} exec {python} -m agent "$@"\n')
     (bin_dir / "skep").chmod(0o755)
     return bin_dir

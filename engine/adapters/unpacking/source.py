@@ -12,8 +12,8 @@ from engine.adapters.unpacking.tar import TarError
 
 TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:
+    from _hashlib import _HashObject
     from collections.abc import Callable, Iterator
-    from hashlib import _Hash
     from typing import Any
 
 CHUNK_BYTES = 1 << 20
@@ -79,7 +79,9 @@ class StreamSource:
     A chunk is not used once the next chunk is requested, so the chunks may share one buffer.
     """
 
-    def __init__(self, chunks: Iterator[bytes | memoryview], digest: _Hash | None = None) -> None:
+    def __init__(
+        self, chunks: Iterator[bytes | memoryview], digest: _HashObject | None = None
+    ) -> None:
         self._chunks = chunks
         self._hash = digest
         self._chunk = memoryview(b"")
@@ -107,7 +109,7 @@ class StreamSource:
         """Return the position in the tar."""
         return self._position
 
-    def copy_to(self, fd: int, count: int, digest: _Hash | None = None) -> None:
+    def copy_to(self, fd: int, count: int, digest: _HashObject | None = None) -> None:
         """Write exactly `count` bytes to a file, and update `digest` with them."""
         remaining = count
         for view in self._take_slices(count):
@@ -266,7 +268,7 @@ def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> It
     import zstandard  # noqa: PLC0415 imported only for zstd layers
 
     decompressor = zstandard.ZstdDecompressor(max_window_size=_MAX_WINDOW_BYTES)
-    reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called
+    reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)
     try:
         while chunk := reader.read(CHUNK_BYTES):
             yield chunk

@@ -14,6 +14,7 @@ import posixpath
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -24,6 +25,9 @@ from engine.images.adapters.byte_queue import read_in_thread
 from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from skep.process.tasks import finish_in_thread, run_to_completion
 from skep.registry.core.digest import algorithm_of, hex_of, parse_blob_path_algorithm
+
+if TYPE_CHECKING:
+    from _hashlib import _HashObject
 
 _MAX_MEMBERS = 20_000
 _MAX_LINK_DEPTH = 8
@@ -138,7 +142,7 @@ class DiskStagedArchive:
         return _StagedFile(path, f"{algorithm}:{hasher.hexdigest()}", entry.real_size)
 
 
-def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
+def _hash_zeros(hasher: _HashObject, count: int) -> None:
     while count > 0:
         hasher.update(_ZEROS[:count])
         count -= len(_ZEROS)

@@ -16,6 +16,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from io import FileIO
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from engine.adapters.unpacking.source import decompress_stream
 from engine.adapters.unpacking.tar import TarError
@@ -26,6 +27,9 @@ from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from skep.api.references import DIGEST_HEX_LENGTHS, is_digest
 from skep.process.tasks import cancel, finish_in_thread
 from skep.registry.core.digest import algorithm_of, hex_of
+
+if TYPE_CHECKING:
+    from _hashlib import _HashObject
 
 _CHUNK_BYTES = 1 << 20
 _HASH_POLL_INTERVAL_S = 0.05
@@ -256,7 +260,7 @@ async def _coalesce(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         yield b"".join(pending)
 
 
-def _hash_and_write(fd: int, hasher: hashlib._Hash, data: bytes) -> None:
+def _hash_and_write(fd: int, hasher: _HashObject, data: bytes) -> None:
     hasher.update(data)
     view = memoryview(data)
     while view:

@@ -71,7 +71,8 @@ PROVIDER_OPTIONS: Final[Mapping[str, str]] = {
     "nsone": "auth_token",
     "onapp": "auth_username auth_token auth_server",
     "online": "auth_token",
-    "ovh": "auth_entrypoint auth_application_key auth_application_secret auth_consumer_key",
+    "ovh": "auth_entrypoint auth_application_key auth_application_secret auth_consumer_key "
+    "auth_client_id auth_client_secret",
     "plesk": "auth_username auth_password plesk_server",
     "pointhq": "auth_username auth_token",
     "porkbun": "auth_key auth_secret",

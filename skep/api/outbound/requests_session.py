@@ -31,9 +31,8 @@ def create_session(tls: ssl.SSLContext) -> requests.Session:
                 )
             except InvalidArgument as error:
                 raise requests.ConnectionError(error.message) from error
-            return super().send(
-                request, *args, **kwargs | {"proxies": {"all": proxy} if proxy else {}}
-            )
+            kwargs["proxies"] = {"all": proxy} if proxy else {}
+            return super().send(request, *args, **kwargs)
 
         def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
             host_params, pool_kwargs = super().build_connection_pool_key_attributes(*args, **kwargs)

@@ -40,8 +40,9 @@ def decode_json(text: bytes | str, kind: type[T], part: str) -> T:
 
 def decode_base64(text: str, part: str) -> bytes:
     """Decode base64 in the standard or the URL-safe alphabet, with or without padding."""
+    standard = text.replace("-", "+").replace("_", "/")
     try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        return base64.b64decode(standard + "=" * (-len(text) % 4), validate=True)
     except ValueError as error:
         raise SignatureRejected(f"malformed {part}: it is not base64") from error
 

@@ -1,8 +1,6 @@
 """The images of the shop, and stand-ins for the public images that it needs."""
 
-import os
 import shutil
-import sys
 from functools import cache
 from pathlib import Path
 
@@ -15,10 +13,9 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.program_layers import copy_programs, find_program
+from tests.integration.node.program_layers import copy_programs, find_program, find_system_python
 from tests.manual.pages import ROOT
 
-_PYTHON = Path(sys.executable).resolve()
 _SHOP = ROOT / "examples/shop/shop.py"
 # There is no package server, so the image already has the one package that the shop installs.
 _APK = b"""#!/bin/sh
@@ -52,12 +49,12 @@ def save_hub_images():
 def make_hub_images():
     """Return stand-ins for the images that examples/shop takes from Docker Hub."""
     links = [
-        ImageFile("bin/python3", str(_PYTHON)),
+        ImageFile("bin/python3", str(find_system_python()[0])),
         ImageFile("usr/bin/env", "/bin/busybox"),
         ImageFile("bin/apk", _APK),
     ]
     python = ImageSpec(
-        ["python:3.13-alpine"],
+        ["python:3.15-alpine"],
         [busybox_layer(), _make_python_layer(), make_layer(links)],
         {"Env": ["PATH=/usr/local/bin:/bin"]},
     )
@@ -66,14 +63,14 @@ def make_hub_images():
 
 def save_gunicorn():
     """Return an archive of `python:3-slim`, in which gunicorn and psycopg2 are installed."""
-    script, library = find_program("gunicorn", "gunicorn"), Path(os.__file__).parent
+    script, (python, library) = find_program("gunicorn", "gunicorn"), find_system_python()
     packages = script.parents[1]
     unused = ("test", "site-packages", "config-", "idlelib", "sitecustomize", "lib-dynload")
     files = [path for path in library.iterdir() if not path.name.startswith(unused)]
     files += [*library.glob("lib-dynload/*"), packages, *packages.glob("psycopg2/*.so")]
     program = b"#!/bin/python3\nfrom gunicorn.app.wsgiapp import run\nrun()\n"
-    links = [ImageFile("bin/python3", str(_PYTHON)), ImageFile("bin/gunicorn", program)]
-    layers = [busybox_layer(), copy_programs([_PYTHON], files), make_layer(links)]
+    links = [ImageFile("bin/python3", str(python)), ImageFile("bin/gunicorn", program)]
+    layers = [busybox_layer(), copy_programs([python], files), make_layer(links)]
     config = {"Env": ["PATH=/bin", f"PYTHONPATH={packages}"]}
     return docker_archive([ImageSpec(["python:3-slim"], layers, config)])
 
@@ -96,7 +93,8 @@ def _make_sqlite():
 def push_shop(registry, version):
     """Push `shop:VERSION`."""
     config = {"Cmd": ["shop", "web"], "Env": ["PATH=/bin", f"VERSION={version}"]}
-    program = ImageFile("bin/shop", f"#!{_PYTHON} -IS\n".encode() + _SHOP.read_bytes())
+    python, _ = find_system_python()
+    program = ImageFile("bin/shop", f"#!{python} -IS\n".encode() + _SHOP.read_bytes())
     layers = [busybox_layer(), _make_python_layer(), make_layer([program])]
     registry.push("shop", version, layers, config=config, gzip_level=None)
 
@@ -104,9 +102,10 @@ def push_shop(registry, version):
 @cache
 def _make_python_layer():
     """Return Python with the modules that the shop imports, and psql."""
+    python, library = find_system_python()
     script = f"import sys; sys.path.append({str(_SHOP.parent)!r})\n{_LIST_MODULES}"
-    modules = map(Path, run(str(_PYTHON), "-ISB", "-c", script).split())
+    modules = map(Path, run(str(python), "-ISB", "-c", script).split())
     files = [path for path in modules if path.exists() and _SHOP.parent not in path.parents]
     # Python finds its library by this file, and by the folder of compiled modules.
-    files += [Path(os.__file__), *list(Path(os.__file__).parent.glob("lib-dynload/*"))[:1]]
-    return copy_programs([_PYTHON, find_program("postgresql", "psql")], files)
+    files += [library / "os.py", *list(library.glob("lib-dynload/*"))[:1]]
+    return copy_programs([python, find_program("postgresql", "psql")], files)

@@ -43,6 +43,7 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
+from tests.integration.node.program_layers import LOADER_CACHE
 from tests.support.waiting import wait_until
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
@@ -103,9 +104,8 @@ def web_archive(versions: Mapping[str, Mapping[str, str]] = VERSIONS) -> bytes:
     """Return an archive with the image `web:TAG` for each version."""
     assert HAPROXY is not None
     ldd_output = subprocess.run(["ldd", HAPROXY], capture_output=True, text=True, check=True).stdout
-    files = [
-        ImageFile(path[1:], Path(path).read_bytes()) for path in re.findall(r"/\S+", ldd_output)
-    ]
+    paths = [*re.findall(r"/\S+", ldd_output), LOADER_CACHE]
+    files = [ImageFile(path[1:], Path(path).read_bytes()) for path in paths]
     files += [
         ImageFile("serve", Path(HAPROXY).read_bytes()),
         ImageFile("serve.cfg", _CONFIG),

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.host import Host
+from tests.support.programs import require_program
 from tests.support.source_packages import PACKAGES
 
 FIRST_RELEASE = "a8080a0"
@@ -85,12 +86,20 @@ def copy_checkout(directory: Path) -> Path:
     return directory
 
 
+def find_python(source: Path | None) -> str:
+    """Return the Python for a release's directory: the distribution's, except for this checkout."""
+    if source in (None, _REPOSITORY):
+        return sys.executable
+    return str(require_program("python", "system_python"))
+
+
 def create_environment(directory: Path) -> Path:
-    """Create a virtual environment with the tests' libraries, but no Skep; return its Python."""
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", directory], check=True)
+    """Create a virtual environment with Skep's libraries, but no Skep; return its Python."""
+    python = Path(find_python(directory))
+    subprocess.run([python, "-m", "venv", "--without-pip", directory], check=True)
     (site,) = directory.glob("lib/*/site-packages")
-    # Python does not read the `.pth` files in there, so the link to this checkout is left out.
-    (site / "libraries.pth").write_text(str(Path(pytest.__file__).parents[1]))
+    (libraries,) = python.parents[1].glob("lib/*/site-packages")
+    (site / "libraries.pth").write_text(str(libraries))
     return directory / "bin/python"
 
 
@@ -106,7 +115,9 @@ class UpgradableHost(Host):
         directory = self.program or _REPOSITORY
         # In any other directory, Python would silently run this checkout.
         assert (directory / "agent").is_dir(), f"{directory} has no release"
-        return ["env", "-C", str(directory), *super().daemon]
+        python = find_python(self.program)
+        words = (python if word == sys.executable else word for word in super().daemon)
+        return ["env", "-C", str(directory), *words]
 
     def change_release(self, program: Path | None) -> None:
         """Stop the daemon gracefully, and start it from another release."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,7 @@ from tests.formats import fifth_release, fourth_release, second_release, third_r
 from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.releases import UpgradableHost, cache_release
+from tests.integration.cluster.releases import UpgradableHost, cache_release, find_python
 from tests.integration.cluster.services import read_in_task, wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.manual import shell
@@ -209,5 +208,6 @@ def test_data_of_the_fifth_release_opens_with_environments_sealed_secrets_and_ba
 
 
 def _run_release(version: str, host: UpgradableHost, *args: str) -> str:
-    command = [sys.executable, "-m", "agent", *args, "-H", host.url]
-    return subprocess.check_output(command, cwd=cache_release(version), text=True)
+    release = cache_release(version)
+    command = [find_python(release), "-m", "agent", *args, "-H", host.url]
+    return subprocess.check_output(command, cwd=release, text=True)

@@ -1,19 +1,15 @@
 """Stand-ins for a member's two base images, with which its build needs no network."""
 
-import os
-import sys
 from dataclasses import replace
 from functools import cache
-from pathlib import Path
 
 from tests.integration.databases.official import make_image
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
-from tests.integration.node.program_layers import copy_programs
+from tests.integration.node.program_layers import copy_programs, find_system_python
 from tests.manual.pages import ROOT
 from tests.support.programs import require_program
 
 CONTEXT = ROOT / "skep/postgres_member"
-_PYTHON = Path(sys.executable).resolve()
 _UNUSED = ("test", "site-packages", "config-", "idlelib", "sitecustomize", "lib2to3", "ensurepip")
 _UNUSED += ("tkinter", "distutils", "pydoc_data", "turtle", "unittest")
 
@@ -47,7 +43,7 @@ def find_libraries():
 
 
 def _make_patroni_layers():
-    library, packages = Path(os.__file__).parent, find_libraries()
+    (python, library), packages = find_system_python(), find_libraries()
     files = []
     for top, unused in ((library, _UNUSED), (packages, ("wcwidth", "tzdata", "click"))):
         for entry in top.iterdir():
@@ -55,7 +51,7 @@ def _make_patroni_layers():
                 paths = (entry, *entry.rglob("*"))
                 files += [path for path in paths if path.is_file() and ".opt-" not in path.name]
     links = [
-        ImageFile("usr/bin/python3", str(_PYTHON)),
+        ImageFile("usr/bin/python3", str(python)),
         ImageFile("opt/skep-member/lib", str(packages)),
     ]
-    return [copy_programs([_PYTHON], files), make_layer(links)]
+    return [copy_programs([python], files), make_layer(links)]

@@ -9,7 +9,6 @@ import select
 import signal
 import socket
 import subprocess
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.access.principal import SYSTEM, Principal, encode_principal
+from tests.integration.cluster.releases import find_python
 from tests.support.forking.launcher import LAUNCHER, ForkedProcess
 from tests.support.ports import free_port
 from tests.support.waiting import wait_for_process
@@ -169,7 +169,7 @@ class ManagerProcess:
 
     def _command(self, flags: Sequence[str]) -> list[str]:
         return [
-            *(sys.executable, "-m", self.module),
+            *(find_python(self.release), "-m", self.module),
             *("--state-dir", str(self.state), "--socket", str(self.socket)),
             *("--listen", self.address, "--advertise", self.address),
             *flags,

@@ -136,7 +136,7 @@ def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> li
         if is_distributed_claim or (claim == DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
             raise GroupOverage(user)
         return []
-    groups = value if isinstance(value, list) else [value]
+    groups: list[Any] = value if isinstance(value, list) else [value]
     if len(groups) > _MAX_GROUPS or not all(map(_is_valid_name, groups)):
         raise InvalidIdToken(
             f"{claim} must be a list of up to {_MAX_GROUPS} names, "

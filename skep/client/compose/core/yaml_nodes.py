@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     import yaml
 
 MAX_DEPTH: Final = 50
+_TOO_DEEP: Final = f"values are nested more than {MAX_DEPTH} levels deep"
 RESET: Final = "!reset"
 OVERRIDE: Final = "!override"
 _STANDARD_TAG_PREFIX: Final = "tag:yaml.org,2002:"
@@ -74,6 +75,8 @@ def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str, file: str) ->
     message = f"invalid YAML: {error.problem}"
     if _TAB_INDENTATION.match(lines[index]):
         message = "YAML does not allow tabs for indentation: use spaces"
+    elif error.context == "while increasing flow level":  # the scanner reads ahead of our limit
+        message = _TOO_DEEP
     elif error.context == "while scanning an alias":
         message = "a value that starts with * is an alias in YAML: put it in quotes"
     elif lines[index].startswith("```"):
@@ -125,7 +128,7 @@ class _Composer:
             node = Node(event.value, line, event.tag, is_plain)
             self._grow(1 + len(event.value) // CHARACTERS_PER_VALUE, line)
         elif depth > MAX_DEPTH:
-            raise self._error(line, f"values are nested more than {MAX_DEPTH} levels deep")
+            raise self._error(line, _TOO_DEEP)
         else:
             self._grow(1, line)
             is_sequence = isinstance(event, yaml.SequenceStartEvent)

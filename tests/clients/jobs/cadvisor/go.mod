@@ -1,6 +1,6 @@
 module cadvisor
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/google/cadvisor v0.61.1

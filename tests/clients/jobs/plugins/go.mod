@@ -1,6 +1,6 @@
 module plugins
 
-go 1.25.0
+go 1.27.0
 
 require github.com/docker/go-plugins-helpers v0.0.0-20240701071450-45e2431495c8
 

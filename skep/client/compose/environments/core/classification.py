@@ -95,10 +95,10 @@ KEYS: Final[Mapping[str, KeyTable]] = {
         **_classify(inside="attachable enable_ipv6 internal"),
         "ipam": _IPAM,
     },
-    "volumes": _OBJECT | _DRIVER,
+    "volumes": {**_OBJECT, **_DRIVER},
     # A sealed file opens only in its own stack.
-    "secrets": _OBJECT | _DRIVER | _CONTENT | _classify(inside="sealed", resource="command"),
-    "configs": _OBJECT | _CONTENT | _classify(inside="content"),
+    "secrets": {**_OBJECT, **_DRIVER, **_CONTENT, **_classify(inside="sealed", resource="command")},
+    "configs": {**_OBJECT, **_CONTENT, **_classify(inside="content")},
 }
 """The keys of each kind of object, after its `x-skep` has become labels."""
 

@@ -12,7 +12,7 @@ LIST_PROVIDERS = """
 from argparse import ArgumentParser
 from lexicon._private.discovery import find_providers, load_provider_module
 omitted = {"auto", "ddns", "localzone", "gransy", "oci", "qcloud", "route53", "softlayer"}
-for name in find_providers().keys() - omitted:
+for name in {*find_providers()} - omitted:
     parser = ArgumentParser(add_help=False)
     load_provider_module(name).Provider.configure_parser(parser)
     print(name, *(action.dest for action in parser._actions))
