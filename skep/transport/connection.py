@@ -24,6 +24,7 @@ from skep.transport.tcp_info import (
     measure_silence_s,
     read_sender_info,
 )
+from skep.transport.tls_sockets import close_tls_socket
 
 if TYPE_CHECKING:
     from skep.transport.call import Call
@@ -152,7 +153,7 @@ class Connection(ABC, Generic[CallT]):
         self._unsent = b""
         self._timer.cancel()
         self.loop.remove_reader(self.socket.fileno())
-        self.socket.close()
+        close_tls_socket(self.socket)
         for call in self.http2.close():
             call.on_connection_lost(reason)
         self.on_closed(reason)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from skep.transport.listener import split_address
+from skep.transport.tls_sockets import close_tls_socket
 
 _NEXT_ADDRESS_AFTER_S: Final = 1.0
 
@@ -31,7 +32,7 @@ async def dial(address: str, context: ssl.SSLContext, name: str) -> ssl.SSLSocke
             else:
                 return tls_socket
     except BaseException:
-        tls_socket.close()
+        close_tls_socket(tls_socket)
         raise
 
 

@@ -22,6 +22,7 @@ from skep.process.accept_loop import AcceptLoop
 from skep.process.time_slice import TimeSlice
 from skep.transport.connection import describe_os_error
 from skep.transport.tcp_info import has_unread_input, is_established, measure_input_wait_s
+from skep.transport.tls_sockets import close_tls_socket
 
 log = structlog.get_logger(__name__)
 
@@ -215,7 +216,7 @@ class TlsListener:
         self._remove(handshake)
         if handshake.socket.fileno() >= 0:  # `wrap_socket` closes the socket if it fails
             self._stop_polling(handshake)
-            handshake.socket.close()
+            close_tls_socket(handshake.socket)
 
     def _remove(self, handshake: _Handshake) -> None:
         handshake.timer.cancel()
