@@ -87,7 +87,7 @@ def test_each_member_has_the_users_options_files_and_init_scripts(group):
 
 
 def test_variables_that_would_break_etcd_reach_only_postgresql(group):
-    copy = "COPY proxy FROM PROGRAM 'printenv HTTPS_PROXY'"
+    copy = "COPY proxy FROM PROGRAM 'echo $HTTPS_PROXY'"
     statements = ("CREATE TEMP TABLE proxy (url text)", copy, "TABLE proxy")
 
     assert group.query(group.wait_until_whole()[0], *statements) == ["http://127.0.0.1:9"]
