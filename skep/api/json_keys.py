@@ -11,6 +11,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator
+from itertools import accumulate
 from typing import Any
 
 import msgspec
@@ -36,7 +37,10 @@ _PORT_ENTRY = re.compile(
     rb'"\d{1,5}/(?:tcp|udp|sctp)": ?(?:\{\}|\[%b(?:, ?%b)?\]),' % (_BINDING, _BINDING)
 )
 _MAX_PORT_ENTRIES = 4 * 65535  # every TCP and UDP port, in both maps
-_EXCESSIVE_NESTING = b"[" * 1000
+# Newer Pythons decode far deeper values than Python 3.11 on another manager can.
+_MAX_DEPTH = 1000
+_DEPTH_STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
+_NOT_BRACKETS = bytes({*range(256)} - _DEPTH_STEPS.keys())
 _MAX_CANONICAL_BYTES = 16 << 10
 _MAX_FIELDS = 1000
 _MAX_FIELD_NAME_LENGTH = 100
@@ -67,8 +71,8 @@ def strip_ports(raw: bytes) -> bytes:
 
 
 def check_value_count(raw: bytes) -> None:
-    """Reject JSON with too many values, without decoding it. Errors: InvalidArgument."""
-    if len(raw) <= VALUE_LIMIT:
+    """Reject JSON with too many values or levels, without decoding it. Errors: InvalidArgument."""
+    if len(raw) <= VALUE_LIMIT and raw.count(b"[") + raw.count(b"{") < _MAX_DEPTH:
         return
     # Count the punctuation outside strings. A member has at most two strings: key and value.
     max_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
@@ -76,7 +80,7 @@ def check_value_count(raw: bytes) -> None:
     if unescaped.count(b'"') > max_quotes:
         raise TooManyValues
     punctuation = b"".join(unescaped.split(b'"')[::2])
-    if _EXCESSIVE_NESTING in punctuation:
+    if _is_too_deep(punctuation):
         raise InvalidArgument("invalid JSON: exceeded max depth")
     members, objects = punctuation.count(b":"), punctuation.count(b"{")
     # A member or an element follows each comma and each opening bracket.
@@ -89,6 +93,12 @@ def check_value_count(raw: bytes) -> None:
     )
     if members > MEMBER_LIMIT or objects + elements > VALUE_LIMIT:
         raise TooManyValues
+
+
+def _is_too_deep(punctuation: bytes) -> bool:
+    # Input with more brackets than these has too many values anyway.
+    brackets = punctuation.translate(None, _NOT_BRACKETS)[: 4 * VALUE_LIMIT]
+    return max(accumulate(map(_DEPTH_STEPS.__getitem__, brackets)), default=0) >= _MAX_DEPTH
 
 
 def decode_if_canonical(raw: bytes) -> dict[str, Any] | None:

@@ -141,6 +141,7 @@ def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
         (b'{"Image":"busybox"} {"Image":"busybox"}', "unexpected content after JSON"),
         (b'{"Image":"busybox","image":"other"}', "duplicate key"),
         (b'{"Image":"busybox","X":' + b"[" * 10**4 + b"]" * 10**4 + b"}", "max depth"),
+        (b'{"Image":"busybox","X":' + b'{"a":' * 2000 + b"0" + b"}" * 2001, "max depth"),
         (b'{"Image":"busybox","X":' + b"[" * 10**6 + b"]" * 10**6 + b"}", "max depth"),
         (b'{"Image":"busybox","X":[' + b"[]," * 10**5 + b"0]}", "too many values"),
         (b'{"Image":"busybox","HostConfig":{"Memory":NaN}}', "invalid character 'N'"),
