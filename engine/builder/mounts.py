@@ -80,7 +80,7 @@ class StepMounts:
                 yield directory / _AGENT_SOCKET_NAME
             finally:
                 server.close()
-                (directory / _AGENT_SOCKET_NAME).unlink()
+                (directory / _AGENT_SOCKET_NAME).unlink(missing_ok=True)  # Python 3.13 does it
         finally:
             os.close(directory_fd)
 
