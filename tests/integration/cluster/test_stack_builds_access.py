@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import json
 import stat
 import subprocess
 
@@ -71,7 +72,12 @@ def test_scope_builds_on_the_image_of_its_own_service(users, tmp_path):
     build: {dockerfile_inline: "FROM blog-base\\nRUN grep content /f"}
     deploy: {replicas: 0}""")
 
-    output = users["blog"].skep("stack", "deploy", "--queue", "-c", file, "blog").stdout
+    deploy = ("stack", "deploy", "--queue", "-c", file, "blog")
+    # The stack may be an earlier test's, and so another project's.
+    plan = users["blog"].skep("stack", "plan", "--format=json", "-c", file, "blog").stdout
+    accepted = [f"--accept={h['Name']}" for h in json.loads(plan)["Hazards"] if h.get("Name")]
+
+    output = users["blog"].skep(*deploy, *accepted).stdout
 
     assert "Built blog-app" in output
 

@@ -31,13 +31,13 @@ volumes: {pgdata: {}}
 """
 
 
-def run(user, *args):
+def run(user, *args, exit_code=0):
     with user.start(*SKEP, *args) as process:
         try:
             output = "".join(process.communicate(timeout=TIMEOUT_S))
         finally:
             process.kill()
-    assert process.returncode == 0, output
+    assert process.returncode == exit_code, output
     return output
 
 
@@ -63,8 +63,8 @@ def test_members_are_built_on_the_database_that_staging_runs(tmp_path):
             file.write_text(COMPOSE.replace("SOURCE", source))
             run(staging, "deploy", "-c", str(file), "--env=staging")
 
-        def promote():
-            assert "Building" in run(production, "deploy", *target, "--from=staging")
+        def promote(*flags):
+            assert "Building" in run(production, "deploy", *target, "--from=staging", *flags)
             run(production, "plan", *target, "--from=staging", "--detailed-exitcode")
             return run(production, "exec", "shop_db.1", "sh", "-c", "echo mark=$MARK")
 
@@ -79,4 +79,6 @@ def test_members_are_built_on_the_database_that_staging_runs(tmp_path):
         assert "mark=moved\n" in promote()
 
         stage('build: {dockerfile_inline: "FROM postgres:17\\nENV MARK=$SKEP_ENV"}')
-        assert "mark=staging\n" in promote()
+        refusal = run(production, "deploy", *target, "--from=staging", exit_code=1)
+        assert "built with other settings: dockerfile_inline" in refusal
+        assert "mark=staging\n" in promote("--accept", refusal.split("--accept ")[1].split()[0])
