@@ -129,12 +129,17 @@ def test_write_is_acknowledged_only_after_fsync(tmp_path: Path) -> None:
 @needs_strace
 @pytest.mark.parametrize(
     "fault",
-    ["pwrite64:error=ENOSPC:when=20+", "fdatasync:error=EIO:when=20+", "fsync:error=EIO:when=1+"],
+    [
+        "pwrite64:error=ENOSPC:when=20+",
+        "fdatasync,fsync:error=EIO:when=20+",
+        "fsync:error=EIO:when=1+",
+    ],
 )
 def test_failed_write_or_fsync_stops_the_writer(tmp_path: Path, fault: str) -> None:
     """The write is never retried: the kernel may have dropped the pages that it could not write.
 
-    Commits are synced by fdatasync; fsync comes with the first checkpoint.
+    Debian's SQLite syncs commits by fdatasync, and first calls fsync at a checkpoint.
+    conda-forge's uses fsync for both.
     """
     path = tmp_path / "raft.db"
     first = subprocess.run(writer_command(path, 5), capture_output=True, check=True, timeout=60)
