@@ -20,6 +20,7 @@ INTERNAL = {
     "skep/pki/ssl_context.py": "mutual TLS between the cluster's nodes",
     "skep/client/connection/tls.py": "the client's connection to its daemon",
     "skep/postgres_member/calls.py": "mutual TLS between a PostgreSQL group's containers",
+    "skep/transport/tls_sockets.py": "a context that makes no connection",
 }
 
 
