@@ -7,6 +7,7 @@ import sys
 import time
 import traceback
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 from tests.sim.schedule.cluster import Cluster
 from tests.sim.schedule.plan import plan_for_seed
@@ -29,7 +30,7 @@ def main() -> int:
     options = parser.parse_args()
     seeds = range(options.first, options.first + options.seeds)
     started = time.monotonic()
-    with ProcessPoolExecutor() as pool:
+    with ProcessPoolExecutor(mp_context=get_context("fork")) as pool:
         for count, failure in enumerate(pool.map(run_seed, seeds, chunksize=4), 1):
             if failure is not None:
                 pool.shutdown(cancel_futures=True)

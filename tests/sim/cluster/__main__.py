@@ -11,6 +11,7 @@ import time
 import traceback
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from multiprocessing import get_context
 from typing import NamedTuple
 
 from skep.process.linux import set_parent_death_signal
@@ -99,7 +100,7 @@ def main() -> int:
     options, outcomes = _parse_options(), []
     gc.freeze()
     end_with_parent = partial(set_parent_death_signal, signal.SIGKILL)
-    with ProcessPoolExecutor(options.jobs, initializer=end_with_parent) as pool:
+    with ProcessPoolExecutor(options.jobs, get_context("fork"), end_with_parent) as pool:
         seeds = range(options.first, options.first + options.seeds)
         for outcome in pool.map(partial(run_seed, options), seeds):
             outcomes.append(outcome)
