@@ -11,6 +11,11 @@ from msgspec.structs import replace
 from manager.data.operations.driver import OperationRun
 from manager.data.operations.steps import StepLacksSpace
 from manager.data.operations.task_output import read_last_lines
+from manager.data.restores.core.comparison import (
+    explain_differences,
+    list_load_notes,
+    permits_differences,
+)
 from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_writes
 from manager.data.restores.core.load_task import (
     build_load_task,
@@ -47,6 +52,7 @@ _REMEDY: Final = (
     f"; `skep volume restore --raw` gives you the dump, and with {BACKUP_STOP}=true later backups "
     "need no load"
 )
+_OVERRIDE: Final = "; `skep volume restore --no-rollback` takes it anyway"
 
 
 async def load_dump(
@@ -73,19 +79,23 @@ async def load_dump(
     task = run.view().tasks.get(task_id)
     if task is not None and TaskReason.DISK_FULL in task.reasons:
         raise StepLacksSpace(f"the dump cannot be loaded: {_explain_failure(task)}")
+    lines = await read_last_lines(run, task)
     if task is None or task.status.State is not TaskState.COMPLETE:
-        await run.keep_output(await read_last_lines(run, task))
+        await run.keep_output(lines)
+        if differences := explain_differences(lines):
+            is_restore = run.operation.kind is VolumeOperationKind.RESTORE
+            raise Conflict(differences + (_OVERRIDE if is_restore else ""))
         is_stopped = task is None or task.desired_state > TaskState.COMPLETE
         outcome = "was interrupted" if is_stopped else "has failed"
         is_backup = run.operation.kind is not VolumeOperationKind.COPY
         remedy = _REMEDY if is_backup and not is_stopped and has_recipe_load(service, load) else ""
         raise Conflict(f"the command of {BACKUP_LOAD} {outcome}: {_explain_failure(task)}{remedy}")
+    for note in list_load_notes(get_restore(run.operation).volumes[min(targets)].name, lines):
+        await run.add_note(note)
     paths = list_other_paths(service, [*targets.values()])
-    if paths or _permits_writes_below(run.view(), service):
-        lines = await read_last_lines(run, task)
-        notes = [note for note in map(describe_lost_writes, paths) if note in "\n".join(lines)]
-        for note in (*notes, *(line for line in lines if line.startswith(IMAGE_WRITES))):
-            await run.add_note(f"warning: {note}")
+    notes = [note for note in map(describe_lost_writes, paths) if note in "\n".join(lines)]
+    for note in (*notes, *(line for line in lines if line.startswith(IMAGE_WRITES))):
+        await run.add_note(f"warning: {note}")
 
 
 def _permits_writes_below(state: State, service: Service) -> bool:
@@ -124,6 +134,7 @@ def _create_task(
         dump_volume=dump_volume,
         now_ns=tx.now_ns,
         permits_writes_below=_permits_writes_below(tx, service),
+        permits_differences=permits_differences(tx, operation),
     )
     tx.tasks.create(with_wire_version(tx, adapt(task, operation)))
     for index, target in targets.items():

@@ -21,7 +21,7 @@ from manager.services.core.backup_mounts import (
     iter_labelled_mounts,
     iter_volume_mounts,
 )
-from manager.services.core.databases import with_recipe_labels
+from manager.services.core.databases import read_command, with_recipe_labels
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
@@ -218,6 +218,7 @@ def build_settings(
     swarm_labels = get_swarm_labels(state)
     defaults = {key: swarm_labels[key] for key in _SWARM_DEFAULTS if key in swarm_labels}
     labels, first = defaults | merge_labels(mounts), next(iter(mounts), None)
+    recipe = first.recipe_labels if first else {}
     # Keep everything if an older release has stored a retention that cannot be read.
     is_readable = not BACKUP_KEEP.is_set(labels) or BACKUP_KEEP.find(labels)
     return BackupSettings(
@@ -227,8 +228,8 @@ def build_settings(
         schedule=find_cron_schedule(BACKUP_SCHEDULE, labels),
         zone=read_zone(labels),
         retention=BACKUP_KEEP.read(labels) if is_readable else Retention(keeps_all=True),
-        dump=BACKUP_DUMP.read(labels),
-        load=BACKUP_LOAD.read(labels),
+        dump=read_command(BACKUP_DUMP, labels, recipe),
+        load=read_command(BACKUP_LOAD, labels, recipe),
         before=BACKUP_BEFORE.read(labels),
         after=BACKUP_AFTER.read(labels),
         stops=BACKUP_STOP.read(labels),

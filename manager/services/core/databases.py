@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Final
 
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.queries.mounts import list_mounts
@@ -10,7 +11,7 @@ from manager.state.queries.replication import has_postgres_members
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.databases import is_within
-from skep.api.labels.row import Labels
+from skep.api.labels.row import Label, Labels
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.backups import (
     BACKUP_AFTER,
@@ -22,12 +23,14 @@ from skep.api.labels.table.backups import (
 )
 from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, MEMBER_COUNT
 from skep.api.labels.table.services import VOLUME_USE
-from skep.api.labels.value_types import MAX_COMMAND_LENGTH
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.claims import VolumeUse
 from skep.api.types.services import ServiceSpec
+
+# A script is one argument of a shell, which Linux limits to 128 KiB.
+_MAX_DUMP_LENGTH: Final = 32_000
 
 
 def check_database(spec: ServiceSpec) -> None:
@@ -45,7 +48,7 @@ def check_database(spec: ServiceSpec) -> None:
             )
         if not database.recipe.servers and clean_target(mount.Target) == database.path:
             raise DATABASE_PATH.error("name the database's file, inside a mounted folder")
-    if len(database.build_dump()) > MAX_COMMAND_LENGTH:
+    if len(database.build_dump()) > _MAX_DUMP_LENGTH:
         raise DATABASE.error("the database's volume has too many mounts inside it")
 
 
@@ -82,6 +85,12 @@ def map_recipe_labels(
 def explain_recipe_stop(database: DeclaredDatabase) -> str:
     """Return the reason for a stop that `map_recipe_labels` has chosen instead of a dump."""
     return database.explain_no_dump() or "its data is in a volume of the image"
+
+
+def read_command(label: Label[str], labels: Labels, recipe: Labels) -> str:
+    """Return a command of `with_recipe_labels`. A recipe's may be longer than a label allows."""
+    text = labels.get(label.name, "")
+    return text if text == recipe.get(label.name) else label.read(labels)
 
 
 def with_recipe_labels(own: Labels, recipe: Labels) -> dict[str, str]:

@@ -43,8 +43,12 @@ def check_dumps(comparison: Comparison) -> Iterator[Remark]:
         if database is None or not (reason := database.explain_no_dump()):
             continue
         for mount in list_labelled_mounts(comparison.tx, spec, comparison.stack, database.image):
-            dump = BACKUP_DUMP.read(mount.recipe_labels)
-            if dump and mount.has_own_labels and dump == BACKUP_DUMP.read(merge_labels([mount])):
+            dump = mount.recipe_labels.get(BACKUP_DUMP.name)
+            if (
+                dump
+                and mount.has_own_labels
+                and dump == merge_labels([mount]).get(BACKUP_DUMP.name)
+            ):
                 text = f"its dumps may not load, since {reason}: set {BACKUP_STOP}=true"
                 yield Remark.warning(f"service {spec.Name}", text)
                 break

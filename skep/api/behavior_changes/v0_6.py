@@ -19,6 +19,12 @@ OUTDATED_LIBRARIES: Final = _gated(
     "warns of `outdated-libraries`, and so exits with 1 under `--strict`",
     affects=no_object,
 )
+DIFFERENT_LOADS: Final = _gated(
+    "a restore or a data copy whose loaded database differs from its dump's inventory",
+    "succeeds, at most with a warning",
+    "fails, unless the restore has `--no-rollback`",
+    affects=no_object,
+)
 COMPOSE_KEYS_IN_PLANS: Final = _stack_default(
     "the changes that a plan, a deploy or a rollback prints as text",
     "have the API's fields, such as `Env.KEY`, and a line for each new object",

@@ -26,6 +26,7 @@ from skep.api.labels.secret_variables import (
 from skep.api.labels.table.backups import BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
 from skep.api.mount_targets import clean_target
+from skep.api.recipes import inventory
 from skep.api.recipes.recipe import RECIPES, WARNING_PREFIX, Recipe
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
@@ -171,7 +172,10 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
 
     def _build_dump(self, script: str) -> str:
         checks = self._list_dump_checks() if self.recipe.servers else []
-        return self.build_script(_DUMP_FUNCTIONS, *checks, script)
+        comment = f"comment={quote(self.recipe.comment)}"
+        return self.build_script(
+            comment, _DUMP_FUNCTIONS, inventory.DUMP_FUNCTIONS, *checks, script
+        )
 
     def build_load(self) -> str:
         """Return the load command, whose arguments are those of the service or of its image."""
@@ -184,10 +188,16 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
     def _build_load(self, script: str) -> str:
         # A trial's proof holds for one text, so the text must not change when a task reports.
         plain, arguments = replace(self, image=None), self._container.Args
-        if not _are_server_arguments(self.recipe, arguments):
-            return plain.build_script("set --", script)
         has_server = not {*arguments[:1]}.isdisjoint(self.recipe.servers)
-        return plain.build_script("shift" if has_server else "", script)
+        keep_options = "shift" if has_server else ""
+        return plain.build_script(
+            keep_options if _are_server_arguments(self.recipe, arguments) else "set --",
+            f"comment={quote(self.recipe.comment)}",
+            f"list_inventory() {{\n{self.recipe.inventory or ':'}\n}}",
+            inventory.BEFORE_LOAD,
+            script,
+            inventory.AFTER_LOAD,
+        )
 
     def build_flush(self) -> str:
         """Return the command before a move's copy; "" if it may not reach the database."""

@@ -14,7 +14,7 @@ from skep.api.labels.table.databases import DatabaseKind
 TRY_AGAIN: Final = 75
 """The exit code of `set_passwords` on a server that is still starting, or on a standby."""
 WARNING_PREFIX: Final = "skep: warning: "
-"""Marks a line of a dump command's standard error as a warning of the backup."""
+"""Marks a line of a dump's or load's standard error as a warning of the operation."""
 INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 
 
@@ -22,7 +22,8 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The scripts for one kind of database. A file inherits the keys of the file that it `extends`.
 
     Scripts are for a POSIX shell, and run after `setup`. They get `$data`, `$port`, and the
-    function `value NAME`, which prints a variable or the file in `NAME_FILE`.
+    function `value NAME`, which prints a variable or the file in `NAME_FILE`. Dumps and loads also
+    get the functions of inventory.py, by which they record and compare an inventory.
 
     servers:         the programs with which a command may begin.
     path, port:      the official image's defaults.
@@ -37,6 +38,8 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     no_login_for:    matches the arguments with which `set_passwords` may not reach the server.
     start:           precedes the image's entrypoint, and may change its arguments.
     set_passwords:   exits with 0 once the server accepts the passwords. It may only log in.
+    comment:         begins a line that the dump's readers ignore, such as `#`.
+    inventory:       prints the loaded server's inventory, for `take_inventory`.
     load:            gets the server's options as arguments, and sees no init scripts.
     copy_dump:       a dump for another stack, without passwords.
     copy_load:       loads another stack's dump after the init scripts, and keeps their accounts.
@@ -62,6 +65,8 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     health: str = ""
     start: str = ""
     set_passwords: str = ""
+    comment: str = "--"
+    inventory: str = ""
     dump: str
     load: str
     copy_dump: str = ""

@@ -11,6 +11,7 @@ from shlex import quote
 from typing import Final
 
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
+from skep.api.recipes.inventory import PERMITS_DIFFERENCES
 
 IMAGE_WRITES: Final = "the command has written to a volume of the image, at"
 """The start of a line that the script may print."""
@@ -53,15 +54,18 @@ def build_load_script(
     other_paths: Sequence[str],
     *,
     permits_writes_below: bool = False,
+    permits_differences: bool = False,
 ) -> str:
     """Return a script that passes its arguments on to the command.
 
     staged:       by the path of each volume to fill, a path that shows it without mounts below it.
     other_paths:  where the service has data that the load does not replace.
     permits_writes_below:  only name the writes to a volume below one to fill, and do not fail.
+    permits_differences:   only name a recipe's differences from its dump's inventory.
     """
     refuse = "say" if permits_writes_below else "fail"
     before, after = [f"skep_dump={quote(dump_path)}"], []
+    before.append(f"export {PERMITS_DIFFERENCES}={'true' if permits_differences else ''}")
     pattern = "|".join(map(quote, staged))
     before.append(f"is_staged() {{ case $1 in {pattern}) true ;; *) false ;; esac; }}")
     for n, target in enumerate(map(quote, staged)):

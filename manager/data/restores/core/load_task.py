@@ -89,6 +89,7 @@ def build_load_task(
     dump_volume: str,
     now_ns: int,
     permits_writes_below: bool,
+    permits_differences: bool,
 ) -> Task:
     """Return the task that loads the dump in `dump_volume` into `data_volumes`, given by path."""
     template = service.spec.TaskTemplate.ContainerSpec
@@ -100,6 +101,7 @@ def build_load_task(
         staged,
         list_other_paths(service, [*staged]),
         permits_writes_below=permits_writes_below,
+        permits_differences=permits_differences,
     )
     request = OneOffRequest(Entrypoint=["/bin/sh", "-c", script, "load"], Cmd=template.Args)
     task = build_one_off(service, request, TaskLocation(load.slot, node_id), load.task_id, now_ns)

@@ -10,6 +10,7 @@ from manager.state.queries.targets import is_target
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL
+from skep.api.recipes.inventory import COMPARED, DIFFERENCE, NOT_COMPARED, PERMITS_DIFFERENCES
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.runs import LEASE_S
 from skep.api.types.tasks import TaskState
@@ -100,6 +101,44 @@ def test_load_of_a_recipe_asks_for_the_images_options_and_names_a_remedy(world) 
     assert "--raw" in world.finish(plan).message
 
 
+@pytest.mark.parametrize(
+    ("log", "note"),
+    [
+        (f"{COMPARED}all match", "shop_pg was compared: all match"),
+        (f"{NOT_COMPARED}it is old", "shop_pg was not compared: it is old"),
+        ("", "shop_pg was not compared: its load has reported no comparison"),
+        (f"{DIFFERENCE}a", "warning: shop_pg: the loaded data differs from its dump (a)"),
+    ],
+)
+def test_restore_says_whether_its_load_was_compared(world, log, note) -> None:
+    run_database(world)
+    plan, task = start_load(world, Replace=True)
+    world.nodes.log = f"{log}\n".encode()
+
+    end(world, task, TaskState.COMPLETE)
+
+    assert world.finish(plan).notes[0] == note
+
+
+def test_failed_restore_names_the_differences(world) -> None:
+    run_database(world)
+    plan, task = start_load(world, Replace=True)
+    world.nodes.log = f"{DIFFERENCE}table a: missing\n{DIFFERENCE}table b: missing\n".encode()
+
+    end(world, task, TaskState.FAILED)
+
+    assert "(table a: missing; table b: missing); `skep" in world.finish(plan).message
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_only_restore_without_rollback_permits_differences(world, is_forced) -> None:
+    run_database(world)
+
+    _, task = start_load(world, Replace=True, NoRollback=is_forced)
+
+    assert (f"{PERMITS_DIFFERENCES}=true" in task.spec.ContainerSpec.Command[2]) == is_forced
+
+
 def test_own_load_gets_only_the_services_command(world) -> None:
     run_database(world, labels={**DUMP_LABELS, "skep.database": "redis"})
 
@@ -151,7 +190,7 @@ def test_restore_warns_of_a_write_to_a_volume_that_the_load_does_not_replace(wor
 
     end(world, task, TaskState.COMPLETE)
 
-    assert world.finish(plan).notes == [f"warning: {describe_lost_writes('/logs')}"]
+    assert world.finish(plan).notes[1:] == [f"warning: {describe_lost_writes('/logs')}"]
 
 
 @pytest.mark.parametrize("level", [CompatibilityLevel.V0_4, CompatibilityLevel.V0_5])
