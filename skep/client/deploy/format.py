@@ -30,6 +30,7 @@ from skep.api.types.stacks import (
     WatchState,
     WatchStatus,
 )
+from skep.client.compose.core.failover_changes import fold_failover
 from skep.client.core.compose_fields import translate_fields
 from skep.client.core.deploy_progress import with_probe
 from skep.client.output.terminal import Color, colored
@@ -119,7 +120,7 @@ def _join_new_objects(changes: Sequence[StackChange]) -> Iterator[StackChange]:
 
 def _translate_fields(change: StackChange, fields: Sequence[FieldChange]) -> Iterator[FieldChange]:
     if change.Kind == "service":
-        yield from translate_fields(fields)
+        yield from translate_fields(fold_failover(change.Name, fields))
         return
     for field in fields:
         name, dot, key = field.Path.partition(".")

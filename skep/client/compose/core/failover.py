@@ -34,18 +34,19 @@ from skep.client.compose.core.values import Section
 from skep.process.times import DAY_NS, MINUTE_NS, SECOND_NS
 
 BASE_SUFFIX: Final = ".base"  # of the build that a member extends; no service has a dot in its name
-
-_STATE_PATH: Final = "/var/lib/skep-member"
-_BASE_CONTEXT: Final = "database"
+STATE_PATH: Final = "/var/lib/skep-member"
+STOP_GRACE_PERIOD_NS: Final = MINUTE_NS
 # The first member keeps the single server's volume.
-_DATA_SUFFIX: Final = '{{if ne .Task.Slot "1"}}-{{.Task.Slot}}{{end}}'
-_LABELS: Final = {
+DATA_SUFFIX: Final = '{{if ne .Task.Slot "1"}}-{{.Task.Slot}}{{end}}'
+MEMBER_LABELS: Final = {
     STATEFUL.name: "true",
     REPLICATION_PRIMARY.name: "http://localhost:8009/primary",
     REPLICATION_SYNCED.name: "http://localhost:8009/synced",
     REPLICATION_LAG.name: "http://localhost:8009/lag",
     REPLICATION_SWITCHOVER.name: f"{MEMBER_PROGRAM} switchover",
 }
+
+_BASE_CONTEXT: Final = "database"
 _HEALTH_CHECK: Final[Mapping[str, Any]] = {
     "test": ["CMD", MEMBER_PROGRAM, "health"],
     "interval": 10 * SECOND_NS,
@@ -134,7 +135,7 @@ def _add_volumes_and_secret(namespace: Namespace, key: str) -> None:
     assert mount is not None
     name, volume = namespace.find("volumes", mount["source"], mount.location)
     model["volumes"][mount["source"]] = data = volume.copy()
-    data["name"] = name + _DATA_SUFFIX
+    data["name"] = name + DATA_SUFFIX
     if data.get("external"):
         data["external"] = True  # the older form holds the name
     model["volumes"][get_state_key(key)] = Section(
@@ -147,7 +148,7 @@ def _add_volumes_and_secret(namespace: Namespace, key: str) -> None:
 
 def _build_member(key: str, service: Section, image: str) -> Section:
     member, location, secret = service.copy(), service.location, get_secret_key(key)
-    state = Section(location, type="volume", source=get_state_key(key), target=_STATE_PATH)
+    state = Section(location, type="volume", source=get_state_key(key), target=STATE_PATH)
     member.update(
         image=image,
         entrypoint=[MEMBER_PROGRAM],
@@ -155,7 +156,7 @@ def _build_member(key: str, service: Section, image: str) -> Section:
         secrets=[*service.get("secrets", ()), Section(location, source=secret)],
         volumes=[*service["volumes"], state],
     )
-    member.setdefault("stop_grace_period", MINUTE_NS)
+    member.setdefault("stop_grace_period", STOP_GRACE_PERIOD_NS)
     _detach(member, "environment").update(
         SKEP_MEMBER_SERVICE="{{.Service.Name}}",
         SKEP_MEMBER_SLOT="{{.Task.Slot}}",
@@ -165,7 +166,7 @@ def _build_member(key: str, service: Section, image: str) -> Section:
     deploy["replicas"] = MEMBER_COUNT
     _detach(deploy, "placement")["max_replicas_per_node"] = 1
     labels = _detach(deploy, "labels")
-    labels.update(_LABELS)
+    labels.update(MEMBER_LABELS)
     del labels[FAILOVER.name]
     return member
 
