@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, TypeVar
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import APIRouter, Depends, Request, Response
 from msgspec.structs import replace
 
 from manager.rollouts.env import RolloutsEnv
@@ -22,6 +23,7 @@ from manager.stacks.status import (
     report_stack,
 )
 from manager.stacks.task_output import add_health_output
+from manager.stacks.write.removal import remove_history
 from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.compatibility import limit_level_for_client
@@ -81,6 +83,13 @@ async def get_stack(
 async def get_stack_revisions(name: str, env: Env) -> JsonResponse:
     """List a stack's revisions, newest first."""
     return JsonResponse(list_history(env, name))
+
+
+@router.delete("/stacks/{name}/revisions", openapi_extra=describe(None, status=204))
+async def delete_stack_revisions(name: str, env: Env) -> Response:
+    """Delete the history of a stack: 409 while it has services, or a deploy in progress."""
+    await env.store.update(partial(remove_history, stack=name))
+    return Response(status_code=204)
 
 
 @router.get("/stacks/{name}/settings", openapi_extra=describe(StackSettings))

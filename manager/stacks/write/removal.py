@@ -1,4 +1,4 @@
-"""Remove the objects that a deploy has pruned, or that its rollback no longer needs."""
+"""Remove the objects that a deploy has pruned or rolled back, and an empty stack's history."""
 
 from __future__ import annotations
 
@@ -20,8 +20,13 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.secret_versions import get_original_name, is_older_version
-from manager.state.queries.stacks import list_referring_revisions, list_services
-from skep.api.errors import SkepError
+from manager.state.queries.stacks import (
+    delete_history_if_empty,
+    find_latest,
+    list_referring_revisions,
+    list_services,
+)
+from skep.api.errors import Conflict, SkepError
 
 
 def authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
@@ -72,6 +77,14 @@ def remove_objects(
             is_removed = _try_removal(tx, revision, partial(_remove_secret_or_config, tx, version))
             in_use += [version.spec.Name] if is_listed and not is_removed else []
     return in_use
+
+
+def remove_history(tx: Transaction, stack: str) -> None:
+    """Delete the revisions of a stack whose deploys have left no service. Errors: Conflict."""
+    latest = find_latest(tx, stack)
+    if list_services(tx, stack) or (latest is not None and not latest.state.is_final):
+        raise Conflict(f"stack {stack} has services, or a deploy in progress")
+    delete_history_if_empty(tx, stack)
 
 
 def _is_pruned(tx: Transaction, version: Secret | Config) -> bool:

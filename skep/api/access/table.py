@@ -60,6 +60,7 @@ _REVOCATIONS: Final = MinRelease("0.5.0", "revocations of secrets")
 _SEALING: Final = MinRelease("0.5.0", "sealed secrets")
 _SINGLE_VARIABLES: Final = MinRelease("0.5.0", "rotations of one variable")
 _PROMOTIONS: Final = MinRelease("0.5.0", "promotions of releases")
+_HISTORIES: Final = MinRelease("0.6.0", "removals of a stack's history")
 _KEPT_LOGS: Final = MinRelease("0.4.0", "deletions of kept logs")
 _WIREGUARD: Final = MinRelease("0.4.0", "WireGuard settings")
 _TLS_PORTS: Final = MinRelease("0.4.0", "new CAs for the TLS port")
@@ -228,6 +229,7 @@ SKEP_OPERATIONS: Final = (
     Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER, level=TARGET),
     Operation("StackLogs", "GET /stacks/{name}/logs", "logs", "stack", MANAGER, STREAM, level=TARGET),
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER, level=TARGET),
+    Operation("StackHistoryDelete", "DELETE /stacks/{name}/revisions", "delete", "stack", LEADER, level=TARGET, since=_HISTORIES),
     Operation("StackSettings", "GET /stacks/{name}/settings", "inspect", "stack", LEADER, level=TARGET),
     Operation("StackErrors", "GET /stacks/{name}/errors", "inspect", "stack", LEADER, level=TARGET),
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, level=TARGET),

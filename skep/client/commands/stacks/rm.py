@@ -9,6 +9,7 @@ from http import HTTPStatus
 from typing import Any
 
 from skep.api.errors import Conflict, SkepError, strip_rpc_prefix
+from skep.api.labels.replication import has_role_probe
 from skep.api.types.claims import ClaimStatus
 from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import Service
@@ -42,7 +43,7 @@ from skep.client.connection.objects import (
 from skep.client.deploy.request import check_stack_owner
 from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_error, print_lines
+from skep.client.output.terminal import print_error, print_lines, print_warning
 from skep.client.waiting import add_detach_flag, add_timeout_flag, wait
 
 _KINDS = ("service", "secret", "config", "network")
@@ -100,10 +101,11 @@ def _run(args: argparse.Namespace) -> int:
 def _remove_stack(api: ApiClient, stack: str) -> None:
     """Remove a stack's objects. Errors: Conflict if any object stays."""
     services = list_objects(api, "/services", Service, _get_filters(stack))
-    refusal = None if services else _check_not_deploying(api, stack)
+    status = None if services else _inspect_empty_stack(api, stack)
     volumes, unfilled = _find_volumes(api, services)
     errors: list[str] = []
-    is_empty = True
+    # The history goes with a stack's last service, but a failed first deploy leaves none.
+    is_empty = not (isinstance(status, StackStatus) and _remove_history(api, status))
     for kind in _KINDS:
         # List each kind late: a deploy in progress can add objects until the services are gone.
         for name, object_id in _list_ids(api, stack, kind):
@@ -116,8 +118,8 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
                     errors.append(f"{kind} {name}: {strip_rpc_prefix(error.message)}")
         if errors and kind == "service":
             break  # a service that stays keeps its secrets and networks
-    if is_empty and refusal is not None:
-        raise refusal  # lists hide another scope's objects, so the stack may still run
+    if is_empty and isinstance(status, ErrorResponse):
+        raise status  # lists hide another scope's objects, so the stack may still run
     if is_empty:
         print_error(f"Nothing found in stack: {stack}")
         suggest_stacks(api, stack)
@@ -126,10 +128,10 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
         raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))
 
 
-def _check_not_deploying(api: ApiClient, stack: str) -> ErrorResponse | None:
-    """Reject the removal of a stack whose first deploy would create its services afterwards.
+def _inspect_empty_stack(api: ApiClient, stack: str) -> StackStatus | ErrorResponse | None:
+    """Return the status of a stack without services, or the refusal to inspect it.
 
-    Returns the refusal if the user may not inspect the stack.
+    Errors:  Conflict if its first deploy would create the services after the removal.
     """
     try:
         status = api.get(api_path("stacks", stack), StackStatus)
@@ -142,7 +144,21 @@ def _check_not_deploying(api: ApiClient, stack: str) -> ErrorResponse | None:
             f"stack {stack} has no services yet, but its deploy is in progress: "
             f"end it with `skep stack rollback {stack}`"
         )
-    return None
+    return status
+
+
+def _remove_history(api: ApiClient, status: StackStatus) -> bool:
+    """Delete a stack's revisions, and return whether it has any. Older managers keep them."""
+    if status.Revision is None:
+        return False
+    try:
+        api.call("DELETE", api_path("stacks", status.Name, "revisions"))
+        print_lines([f"Removing the history of {status.Name}"])
+    except ErrorResponse as error:
+        is_known = error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
+        reason = strip_rpc_prefix(error.message) if is_known else "the managers need release 0.6.0"
+        print_warning(f"the history of {status.Name} stays: {reason}")
+    return True
 
 
 def _get_filters(stack: str) -> dict[str, list[str]]:
@@ -195,6 +211,16 @@ def _describe_data(
     claims = [c for c in all_claims or () if c.Service in names or c.Name in volumes]
     claims = [claim for claim in claims if claim.Name not in unfilled]
     yield from (f"Discarding the unfinished copy {name}" for name in sorted(unfilled))
+    for group in (service.Spec for service in services if has_role_probe(service.Spec.Labels)):
+        members = [claim for claim in claims if claim.Service == group.Name and claim.Slot]
+        if owned := sorted({name for member in members for name in member.Volumes}):
+            yield (
+                f"Keeping the data of {group.Name} on "
+                f"{', '.join(dict.fromkeys(member.Hostname for member in members))} for a later "
+                f"deploy. To discard it, run `skep volume rm {' '.join(owned)}`."
+            )
+            claims = [claim for claim in claims if claim not in members and claim.Name not in owned]
+            volumes = {name: nodes for name, nodes in volumes.items() if name not in owned}
     yield from (f"Keeping volume {name}{nodes}" for name, nodes in sorted(volumes.items()))
     yield from (f"Keeping claim {claim.Name} on {claim.Hostname}" for claim in claims)
     if volumes or claims:

@@ -97,3 +97,30 @@ def test_name_of_an_environment_gets_a_hint_at_its_stack(capsys) -> None:
 
     assert remove(NONE, NOT_FOUND, *4 * [NONE], stacks, NONE) == 0
     assert "did you mean `skep stack rm mall-shop`?" in capsys.readouterr().err
+
+
+def test_failed_first_deploy_loses_its_history(capsys) -> None:
+    assert remove(NONE, status("rolled_back"), (200, {}), NONE) == 0
+    assert tuple(capsys.readouterr()) == ("Removing the history of shop\n", "")
+
+
+def test_history_that_an_older_manager_keeps_is_only_a_warning(capsys) -> None:
+    assert remove(NONE, status("rolled_back"), NOT_FOUND, NONE) == 0
+    assert "history of shop stays: the managers need release 0.6.0" in capsys.readouterr().err
+
+
+def test_data_of_a_group_stays_in_one_line(capsys) -> None:
+    labels = {"skep.stateful": "true", "skep.replication.primary": "is-primary"}
+    spec = {"Name": "shop_db", "Labels": labels}
+    service = 200, [{"ID": "s", "Spec": spec}]
+    claims = [
+        {"Name": f"shop_db.{n}", "Service": "shop_db", "Slot": n, "State": "unused"}
+        | {"NodeID": f"n{n}", "Hostname": f"node{n}", "Volumes": [f"rows-{n}", f"state-{n}"]}
+        for n in (1, 2)
+    ]
+
+    assert remove(service, service, (200, {}), *[NONE] * 3, (200, claims), NONE) == 0
+    assert capsys.readouterr().out.splitlines()[1:] == [
+        "Keeping the data of shop_db on node1, node2 for a later deploy. To discard it, run "
+        "`skep volume rm rows-1 rows-2 state-1 state-2`."
+    ]
