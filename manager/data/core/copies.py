@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
 from msgspec import Struct
@@ -9,6 +10,7 @@ from msgspec import Struct
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import NodeVolume
 from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.volume_ids import VolumeID
 from skep.process.times import from_api_time
 
 
@@ -39,6 +41,23 @@ def may_have_own_writes(copy_name: str) -> bool:
 def get_operation_prefix(copy_name: str) -> str:
     """Return the beginning of the id of the operation that has kept a copy."""
     return copy_name.rpartition("-")[2]
+
+
+def map_leading_copies(
+    group_volumes: Mapping[VolumeID, str], copies: Iterable[tuple[VolumeID, str]]
+) -> dict[VolumeID, str]:
+    """Map kept copies of groups to the first copy that the same operation has kept of the group.
+
+    copies:  volumes, each with the name of a copy. The leading copies are not among the keys.
+    """
+    ranks = {volume: rank for rank, volume in enumerate(group_volumes)}
+    leaders: dict[tuple[str, str, str], str] = {}
+    followers = {}
+    for volume, name in sorted((c for c in copies if c[0] in ranks), key=lambda c: ranks[c[0]]):
+        key = group_volumes[volume], volume.owner, name.rpartition(".")[2]
+        if leaders.setdefault(key, name) != name:
+            followers[VolumeID(name, volume.owner)] = leaders[key]
+    return followers
 
 
 class MovedCopy(Struct, frozen=True):

@@ -2,6 +2,7 @@
 
     routes.py       `skep volume ls` and `skep volume prune`; they ask the nodes through tunnels
     core/rows.py    merges claims, the inventory and the nodes' answers into a row for each volume
+    core/members.py joins the rows of a replication group's members
     core/users.py   finds the services that mount each volume
     core/prune.py   decides which kept copies may go
 

@@ -12,6 +12,7 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
+from manager.data.listing.core.members import join_members
 from manager.data.listing.core.prune import check_request, plan_prune
 from manager.data.listing.core.removal import plan_removal, release_home
 from manager.data.listing.core.rows import Answers, compile_filters, group_volumes, render_rows
@@ -54,6 +55,7 @@ _LIST_PARAMETERS: Final = {
         str,
         "JSON, with the keys `name`, `stack`, `service`, `node`, `home`, `copies` and `backup`.",
     ),
+    "groups": (bool, "At the level 0.6.0, list the members of a replication group as one volume."),
     "limit": (int, "The size of a page, at most 500. Only the nodes of that page are asked."),
     "offset": (int, "The number of volumes before the page."),
 }
@@ -65,11 +67,13 @@ async def get_cluster_volumes(request: Request, query: Query, cluster: Cluster) 
     matches, view = compile_filters(query.filters()), cluster.store.view()
     page = SummaryQuery(offset=query.integer("offset"), limit=query.integer("limit", 1))
     is_paged, now_ns = "limit" in query, cluster.store.now_ns()
+    joins_members = query.boolean("groups")
 
     def list_rows(answers: Answers) -> list[tuple[ListedVolume, set[str]]]:
         groups = group_volumes(view, answers)
-        rows = zip(render_rows(view, groups, now_ns), groups, strict=True)
-        return [(row, group.node_ids) for row, group in rows if matches(row)]
+        pairs = [*zip(render_rows(view, groups, now_ns), groups, strict=True)]
+        rows = join_members(view, pairs) if joins_members else [(r, g.node_ids) for r, g in pairs]
+        return [(row, node_ids) for row, node_ids in rows if matches(row)]
 
     nodes = select_nodes(view, (), "volumes")
     if is_paged:

@@ -81,9 +81,9 @@ class MoveDriver(Driver):
                 Sequence=operation.sequence,
                 KeptName=build_kept_name(operation, volume.Name, target_id),
             )
-            if kept_name := (await run.step(target_id, step, KeptCopy)).Name:
-                node_name = get_node_name(run.view(), target_id)
-                await run.add_note(describe_kept_copy(node_name, volume.Name, kept_name))
+            kept = await run.step(target_id, step, KeptCopy)
+            if note := describe_kept_copy(run.view(), operation, target_id, volume.Name, kept.Name):
+                await run.add_note(note)
 
     def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Check once more that the tasks can start on the target node."""

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from manager.data.core.copies import CopyKind, may_have_own_writes
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import OperationRun
+from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
@@ -63,16 +64,23 @@ async def _clean_up(run: OperationRun, cleanup: Cleanup) -> str:
     kept_name = build_kept_name(operation, name, node_id, is_undo=True)
     step = RetireVolume(Name=name, Sequence=operation.sequence, KeptName=kept_name)
     kept = await run.step(node_id, step, KeptCopy)
-    return kept.Name and describe_kept_copy(get_node_name(run.view(), node_id), name, kept.Name)
+    return describe_kept_copy(run.view(), operation, node_id, name, kept.Name)
 
 
-def describe_kept_copy(node_name: str, volume: str, kept_name: str) -> str:
-    """Return the note about a copy that a node keeps."""
+def describe_kept_copy(
+    state: State, operation: VolumeOperation, node_id: str, volume: str, kept_name: str
+) -> str:
+    """Return the note about a copy that a node keeps; "" if another copy stands for it."""
+    subjects = operation.group.subjects if operation.group else []
+    if not kept_name or (subjects and volume not in subjects):
+        return ""
+    is_whole = subjects and not operation.is_clone and not CopyKind.LOST.matches(kept_name)
+    keeper = "the group" if is_whole else get_node_name(state, node_id)
     command = (
         f"skep volume prune {kept_name}" if may_have_own_writes(kept_name) else "skep volume prune"
     )
     subject = "the restored data" if CopyKind.FAILED.matches(kept_name) else "its old copy"
-    return f"{node_name} keeps {subject} of {volume} as {kept_name}, until `{command}`"
+    return f"{keeper} keeps {subject} of {volume} as {kept_name}, until `{command}`"
 
 
 def _remove_cleanup(

@@ -85,7 +85,7 @@ class RestoreDriver(Driver):
         if operation.rollback_cause:
             settle_rollback(tx, operation)
             stale = {
-                describe_kept_copy(get_node_name(tx, _get_node_id(operation, v)), v.name, v.copy)
+                describe_kept_copy(tx, operation, _get_node_id(operation, v), v.name, v.copy)
                 for v in get_restore(operation).volumes
             }
             return replace(operation, notes=[note for note in operation.notes if note not in stale])
@@ -216,9 +216,9 @@ async def _install(run: OperationRun, index: int) -> None:
         Sequence=operation.sequence,
         KeptName=build_kept_name(operation, volume.name, target_id),
     )
-    if kept_name := (await run.step(target_id, step, KeptCopy)).Name:
-        node_name = get_node_name(run.view(), target_id)
-        await run.add_note(describe_kept_copy(node_name, volume.name, kept_name))
+    kept = await run.step(target_id, step, KeptCopy)
+    if note := describe_kept_copy(run.view(), operation, target_id, volume.name, kept.Name):
+        await run.add_note(note)
 
 
 async def _check_installs(run: OperationRun, *, is_final: bool) -> None:

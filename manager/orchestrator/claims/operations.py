@@ -23,6 +23,7 @@ from manager.orchestrator.claims.core.member_data import (
     check_not_dissolving,
     explain_no_clone,
     find_claim_member,
+    iter_all_members,
     list_member_data,
 )
 from manager.orchestrator.claims.core.placement import (
@@ -80,7 +81,8 @@ def list_claims(env: ClusterEnv) -> list[ClaimStatus]:
     view = env.store.view()
     claims = [claim for claim in view.claims if claim.node_id]
     claims.sort(key=lambda claim: (claim.service_name, claim.slot, claim.source))
-    return [render_claim(view, claim) for claim in claims]
+    names = {c.id: [*member.replicated] for member in iter_all_members(view) for c in member.claims}
+    return [replace(render_claim(view, c), GroupVolumes=names.get(c.id, [])) for c in claims]
 
 
 async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:

@@ -14,7 +14,7 @@ from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.variables import read_content, read_variables
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.secret_variables import list_sources
-from skep.api.labels.table.databases import MEMBER_COUNT
+from skep.api.labels.table.databases import MEMBER_COUNT, MEMBER_SECRET
 from skep.api.reasons.tasks import TaskReason
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.types.services import ServiceSpec
@@ -45,7 +45,7 @@ def check_member_secret(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> 
     """Reject a rolling change of the secret of PostgreSQL's members. Errors: InvalidSpec."""
     if not all(has_postgres_members(spec) and get_replicas(spec) for spec in (old, new)):
         return
-    before, after = (read_variables(tx, spec).get("SKEP_MEMBER_SECRET") for spec in (old, new))
+    before, after = (read_variables(tx, spec).get(MEMBER_SECRET) for spec in (old, new))
     if before != after:
         raise InvalidSpec(
             f"the members of {old.Name} need the same secret, so it cannot change while they run: "

@@ -20,7 +20,7 @@ from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node, NodeDrain, NodeVolume
-from manager.state.objects.restore import DumpLoad, Restore, RestoredVolume
+from manager.state.objects.restore import DumpLoad, GroupRestore, Restore, RestoredVolume
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import RemovedValue, Secret
 from manager.state.objects.service import JobRun, Revision, Service
@@ -157,6 +157,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {"ScopeID": 5, "PreviewID": 5, "SetID": 5, "SetVolumes": 5},
     Restore: {"fallback": 5, "skips_rollback": 5, "is_blocked": 5, "is_takeover": 5, "group": 5},
+    GroupRestore: {"subjects": 6},
     DumpLoad: {"runs_init_scripts": 5},
     RestoredVolume: {"node_id": 5, "standby": 5},
     AccessSettings: {"former_scopes": 5, "handovers": 5},

@@ -113,12 +113,14 @@ class GroupRestore(Struct, frozen=True, kw_only=True):
 
     homes:     the node of each of their claims after the switch, by the claim's id.
     is_whole:  they form a new group; otherwise they clone from the other members.
+    subjects:  the volumes that stand for all others in plans and messages; none at older levels.
     """
 
     service_id: str
     slots: list[int]
     homes: dict[str, str]
     is_whole: bool
+    subjects: list[str] = field(default_factory=list)
 
 
 class Restore(Struct, frozen=True, kw_only=True):

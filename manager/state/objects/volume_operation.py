@@ -163,6 +163,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     @property
     def subjects(self) -> list[str]:
         """The volumes that it is about."""
+        if self.group is not None and self.group.subjects:
+            return self.group.subjects
         if self.trial is None or self.restore is None:
             return self.volumes
         return [volume.name for volume in self.restore.volumes]

@@ -15,7 +15,8 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_session, may_get_traffic
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.replication import has_role_probe
-from skep.api.labels.table.databases import MEMBER_PROGRAM
+from skep.api.labels.secret_variables import VariableSource, find_source
+from skep.api.labels.table.databases import MEMBER_PROGRAM, MEMBER_SECRET
 from skep.api.types.replication import MemberRole, ReplicationStatus
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -53,6 +54,16 @@ def has_postgres_members(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     is_member = container is not None and container.Command == [MEMBER_PROGRAM]
     return is_member and is_replication_group(spec)
+
+
+def find_member_secret(spec: ServiceSpec) -> VariableSource | None:
+    """Return the secret with which Skep's members for PostgreSQL authenticate each other."""
+    container = spec.TaskTemplate.ContainerSpec
+    for variable in container.Env if container and has_postgres_members(spec) else ():
+        name, _, path = variable.partition("=")
+        if name == f"{MEMBER_SECRET}_FILE":
+            return find_source(spec.TaskTemplate, path)
+    return None
 
 
 def is_group_task(task: Task) -> bool:

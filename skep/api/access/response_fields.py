@@ -89,7 +89,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ResetResponse": classify("Volumes"),
     },
     "skep.api.types.claims": {
-        "ClaimStatus": classify("Name Service NodeID Hostname Volumes", Reason=MESSAGE),
+        "ClaimStatus": classify("Name Service NodeID Hostname Volumes GroupVolumes", Reason=MESSAGE),
     },
     "skep.api.types.cluster_events": {
         "ClusterEvent": classify("Type ID Node NodeID Service ServiceID Stack Cursor", Action=EVENT_ACTION, Attributes=EVENT_ATTRIBUTES),
@@ -330,7 +330,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
         "PlannedVolume": classify("Name StandbyTime Copy LoadedBy Node Replaces"),
-        "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
+        "RestorePlan": classify("Stack Node OtherNodes Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
         "RecoveryPlan": classify("Nodes Undecided", Warnings=MESSAGE, Problems=MESSAGE),
     },
     "skep.api.types.revisions": {
@@ -481,7 +481,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer PreviewID"),
     },
     "skep.api.types.volume_listing": {
-        "ListedCopy": classify("Name Node NodeID KeptAt"),
+        "ListedCopy": classify("Name Node NodeID KeptAt PartOf"),
+        "ListedMember": classify("Name Home Volumes"),
         "ListedStandby": classify("Node Time Problem"),
         "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem LastProven"),
         "RemovedData": classify("ID Name Node NodeID CreatedAt"),

@@ -21,6 +21,7 @@ from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.diagnosis import diagnose_label, list_ineffective_keys
 from skep.api.labels.guards import list_ports
 from skep.api.labels.registry import find_label
+from skep.api.labels.replication import has_role_probe
 from skep.api.labels.row import Labels, LabelScope
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.databases import DATABASE
@@ -128,6 +129,11 @@ def has_dependencies(spec: ServiceSpec) -> bool:
 def has_database_recipe(spec: ServiceSpec) -> bool:
     """Return whether a service is declared to be a database server."""
     return bool(find_declared_server(spec.Labels))
+
+
+def is_replication_group(spec: ServiceSpec) -> bool:
+    """Return whether a service has a role probe."""
+    return has_role_probe(spec.Labels)
 
 
 def may_have_dependencies(spec: ServiceSpec) -> bool:

@@ -29,7 +29,14 @@ COMPOSE_KEYS_IN_PLANS: Final = _stack_default(
     "the changes that a plan, a deploy or a rollback prints as text",
     "have the API's fields, such as `Env.KEY`, and a line for each new object",
     "have the compose file's keys, such as `environment.KEY`; new secrets, configs or networks "
-    "share a line",
+    "share a line, and so do the fields that `failover` sets",
+)
+GROUPS_AS_ONE_VOLUME: Final = _gated(
+    "the volumes of a replication group",
+    "are separate in the tables of `skep volume`, in a prune, and in a restore's plan and status",
+    "count as the first member's volume there, and `skep volume prune VOLUME` deletes the kept "
+    "copies of all members; `--all` lists each volume",
+    affects=services(predicates.is_replication_group),
 )
 PRIVATE_VALUES: Final = BehaviorChange(
     "a variable, a command, an option or a label with free text, in a plan or a notification",

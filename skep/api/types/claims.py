@@ -75,6 +75,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     Slot:     0 if the service's slots share the volume or bind mount.
     Reason:   explains why the claim's tasks are not running, or notes that their node is down.
     IsMember: `Service` is a replication group.
+    GroupVolumes: for a member's data, the names by which backups and restores know the group.
     IsUncleaned: the volume is a copy of another stack's data whose cleaning has yet to succeed.
     """
 
@@ -88,6 +89,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     Reason: str = ""
     IsMember: bool = False
     IsUncleaned: bool = False
+    GroupVolumes: list[str] = field(default_factory=list)
 
 
 def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:

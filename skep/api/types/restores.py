@@ -125,6 +125,8 @@ class RestorePlan(Struct, frozen=True, kw_only=True):
     """The restore of volumes that share a node.
 
     Services:     the services that mount them. They stop for the switch, and start on `Node`.
+    OtherNodes:   in a replication group, the nodes of the members that get the same data, and
+                  whose volumes are not listed.
     Problems:     why a recovery cannot restore these volumes.
     OperationID:  "" for a dry run, and if there are problems.
     """
@@ -136,6 +138,7 @@ class RestorePlan(Struct, frozen=True, kw_only=True):
     Warnings: list[str] = field(default_factory=list)
     Problems: list[str] = field(default_factory=list)
     OperationID: str = ""
+    OtherNodes: list[str] = field(default_factory=list)
 
 
 class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -22,6 +22,7 @@ class ListedCopy(Struct, frozen=True, kw_only=True):
 
     IsKept:  a move or a restore has renamed it, at the time `KeptAt`. Otherwise it is a volume of
              the same name on another node than the home.
+    PartOf:  in a replication group, the kept copy of the same operation that stands for this one.
     """
 
     Name: str
@@ -30,6 +31,16 @@ class ListedCopy(Struct, frozen=True, kw_only=True):
     Size: int | None = None
     IsKept: bool = False
     KeptAt: str = ""
+    PartOf: str = ""
+
+
+class ListedMember(Struct, frozen=True, kw_only=True):
+    """A member of a replication group, such as `shop_db.2`. IsMissing: its home lacks a volume."""
+
+    Name: str
+    Home: str
+    Volumes: list[str]
+    IsMissing: bool = False
 
 
 class ListedStandby(Struct, frozen=True, kw_only=True):
@@ -55,6 +66,8 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     IsFilesOnly:    that trial has run neither a service nor a query.
     BackupProblem:  the reason of its finding in `skep status`, such as `backup-late`.
     IsUncleaned:    it is a copy of another stack's data whose cleaning has yet to succeed.
+    Members:        set if the row stands for the volumes of a replication group. It then has the
+                    nodes and the copies of all members, and the size of the largest one's data.
     """
 
     Name: str
@@ -70,6 +83,7 @@ class ListedVolume(Struct, frozen=True, kw_only=True):
     IsFilesOnly: bool = False
     IsUncleaned: bool = False
     Standby: ListedStandby = field(default_factory=ListedStandby)
+    Members: list[ListedMember] = field(default_factory=list)
 
 
 class VolumeListing(Struct, frozen=True, kw_only=True):

@@ -48,6 +48,7 @@ def plan_prune(
     groups = group_volumes(view, answers)
     names = {*request.Volumes}
     known = {group.name for group in groups} | {c.Name for group in groups for c in group.copies}
+    known |= {group.part_of for group in groups if group.part_of}
     if unknown := sorted(names - known):
         raise NotFound(f"volume {sanitize_line(unknown[0])} not found: see `skep volume ls`")
     verdicts = (
@@ -55,7 +56,7 @@ def plan_prune(
         for group in groups
         for copy in sorted(group.copies, key=lambda copy: (copy.Node, copy.Name))
         if copy.IsKept
-        and (not names or group.name in names or copy.Name in names)
+        and (not names or not names.isdisjoint((group.name, group.part_of, copy.Name, copy.PartOf)))
         and _is_old_enough(copy, request.OlderThan, now_ns)
     )
     ids = None if request.IDs is None else {*request.IDs}
@@ -75,7 +76,8 @@ def _judge(
     now_ns: int,
 ) -> PrunedCopy:
     reason = _find_need(view, answers, group) or _explain_unproven(view, group, copy, now_ns)
-    if not reason and may_have_own_writes(copy.Name) and copy.Name not in request.Volumes:
+    is_named = copy.Name in request.Volumes or copy.PartOf in request.Volumes
+    if not reason and may_have_own_writes(copy.Name) and not is_named:
         state = "restored" if CopyKind.LOST.matches(copy.Name) else "present"
         reason = f"it may have writes that the {state} {group.name} lacks"
         reason += "" if request.Force else "; name this copy to delete it"

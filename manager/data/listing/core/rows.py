@@ -8,21 +8,26 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Final, TypeAlias
 
+from msgspec.structs import replace
+
+from manager.data.core.copies import map_leading_copies
 from manager.data.listing.core.users import ServicesByVolume, index_users
 from manager.data.status.core.problems import list_backup_problems
 from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
-from manager.orchestrator.claims.core.member_data import iter_all_members
+from manager.orchestrator.claims.core.member_data import iter_all_members, map_group_volumes
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.reporting.search import to_natural_key
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
-from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
+from manager.state.queries.volume_ids import VolumeID, find_backup_record, find_valid_backup
+from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
 from skep.api.filters import Filters
 from skep.api.types.node_volumes import ReportedVolume
 from skep.api.types.volume_listing import ListedCopy, ListedVolume, MeasuredVolume
@@ -36,13 +41,22 @@ _FILTERS: Final = ("name", "stack", "service", "node", "home", "copies", "backup
 
 @dataclass
 class VolumeGroup:
-    """A volume with all its data. `places` has the size of the volume itself, by node id."""
+    """A volume with all its data. `places` has the size of the volume itself, by node id.
+
+    part_of:  in a replication group, the name that stands for this volume; it may be its own.
+    """
 
     name: str
     owner: str
     claim: Claim | None = None
     places: dict[str, int | None] = field(default_factory=dict)
     copies: list[ListedCopy] = field(default_factory=list)
+    part_of: str = ""
+
+    @property
+    def id(self) -> VolumeID:
+        """The volume's name and owner."""
+        return VolumeID(self.name, self.owner)
 
     @property
     def node_ids(self) -> set[str]:
@@ -65,7 +79,23 @@ def group_volumes(view: View, answers: Answers) -> list[VolumeGroup]:
     for node_id, measured in _iter_volumes(view, answers):
         _add_volume(view, groups[measured.Volume.CopyOf or measured.Volume.Name], node_id, measured)
     ordered = (groups[name] for name in sorted(groups, key=to_natural_key))
-    return [group for namesakes in ordered for group in namesakes]
+    volumes = [group for namesakes in ordered for group in namesakes]
+    if not is_change_disabled(view, GROUPS_AS_ONE_VOLUME):
+        _join_copies(view, volumes)
+    return volumes
+
+
+def _join_copies(view: View, volumes: Sequence[VolumeGroup]) -> None:
+    """Mark the parts of replication groups, and the kept copies that belong together."""
+    names = map_group_volumes(view)
+    kept = [(v.id, copy.Name) for v in volumes for copy in v.copies if copy.IsKept]
+    leaders = map_leading_copies(names, kept)
+    for volume in (volume for volume in volumes if volume.id in names):
+        volume.part_of = names[volume.id]
+        volume.copies = [
+            replace(copy, PartOf=leaders.get(VolumeID(copy.Name, volume.owner), ""))
+            for copy in volume.copies
+        ]
 
 
 def _iter_volumes(view: View, answers: Answers) -> Iterator[tuple[str, MeasuredVolume]]:
@@ -179,11 +209,13 @@ def compile_filters(filters: Filters) -> Callable[[ListedVolume], bool]:
     def matches(row: ListedVolume) -> bool:
         # As in `docker volume ls`, a part of the name is enough.
         patterns = filters.get("name", ("",))
+        names = [row.Name, *(name for member in row.Members for name in member.Volumes)]
+        homes = [row.Home, *(member.Home for member in row.Members)]
         return (
-            any(pattern in row.Name or fnmatchcase(row.Name, pattern) for pattern in patterns)
+            any(p in name or fnmatchcase(name, p) for p in patterns for name in names)
             and is_selected("stack", row.Stack)
             and is_selected("service", *row.Services)
-            and is_selected("node", row.Home, *row.Nodes, *(copy.Node for copy in row.Copies))
+            and is_selected("node", *homes, *row.Nodes, *(copy.Node for copy in row.Copies))
             and has_home in (None, bool(row.Home))
             and has_copies in (None, bool(row.Copies))
             and has_backup in (None, bool(row.LastBackup))

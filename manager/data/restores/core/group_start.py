@@ -23,7 +23,9 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.restore import GroupRestore, Restore, RestoredVolume
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import get_subpath, list_mounts
+from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
 from skep.api.errors import Conflict
 from skep.api.types.restores import RestorePlan
 
@@ -92,11 +94,18 @@ def start_group_restore(
         slots=sorted(member.slot for member in members),
         homes={claim.id: change.node.id for change in changes for claim in change.member.claims},
         is_whole=seed is not None,
+        subjects=[] if is_change_disabled(tx, GROUPS_AS_ONE_VOLUME) else _list_subjects(changes),
     )
     volumes = [volume for change in changes for volume in _define_volumes(tx, change)]
     restore = replace(restore, volumes=volumes, group=group)
     target = (seed or changes[0]).node
     return start_restore(tx, operation_id, restore, to_data_group(members), target)
+
+
+def _list_subjects(changes: Sequence[MemberChange]) -> list[str]:
+    """Return the first restored member's volumes with data, or else those that are cloned."""
+    named = [change for change in changes if change.sources][:1] or changes
+    return [name for c in named for name in c.member.replicated.values() if name not in c.kept]
 
 
 def _define_volumes(state: State, change: MemberChange) -> list[RestoredVolume]:

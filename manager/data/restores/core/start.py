@@ -22,6 +22,7 @@ from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.replication import find_member_secret
 from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
@@ -72,8 +73,12 @@ def start_restore(
 def describe_restore(state: State, operation: VolumeOperation, now_ns: int) -> RestorePlan:
     """Return the volumes and the node of a stored restore."""
     volumes = operation.restore.volumes if operation.restore else []
+    listed = [volume for volume in volumes if volume.name in operation.subjects]
+    other_ids = {volume.node_id for volume in volumes} - {volume.node_id for volume in listed}
+    has_data = any(not volume.is_empty for volume in listed)
     return RestorePlan(
-        Volumes=[_describe_volume(state, operation, volume, now_ns) for volume in volumes],
+        Volumes=[_describe_volume(state, operation, volume, now_ns) for volume in listed],
+        OtherNodes=sorted(get_node_name(state, id_) for id_ in other_ids if has_data),
         Stack=operation.owner,
         Node=get_node_name(state, operation.target_node_id),
         OperationID=operation.id,
@@ -140,6 +145,8 @@ def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) 
 def _iter_managed_password_ids(volume: RestoredVolume, group: DataGroup) -> Iterator[str]:
     """Yield the secrets that a recipe sets in the restored server. An env file may hold more."""
     for slot in group.slots:
+        if source := find_member_secret(slot.spec):  # the primary sets this password itself
+            yield source.id
         if is_database_of(slot, volume.name) and list_managed_passwords(slot.spec):
             template, labels = slot.spec.TaskTemplate, slot.spec.Labels
             env_ids = {source.id for source in find_env_files(template, labels)}

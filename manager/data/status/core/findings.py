@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from manager.data.core.copies import CopyKind
+from manager.data.core.copies import CopyKind, map_leading_copies
 from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
-from manager.orchestrator.claims.core.member_data import iter_all_members
+from manager.orchestrator.claims.core.member_data import iter_all_members, map_group_volumes
 from manager.reporting.finding import join_names
 from manager.services.core.backup_mounts import iter_labelled_mounts
 from manager.services.core.backup_settings import group_by_volume, merge_labels, select_own_mounts
@@ -20,7 +20,7 @@ from manager.state.queries.previews import get_preview_id
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import VolumeID, find_volume_owner
 from skep.api.behavior_changes.v0_4 import BACKUP_ADVICE
-from skep.api.behavior_changes.v0_6 import UNCLEANED_COPIES
+from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME, UNCLEANED_COPIES
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
@@ -71,6 +71,10 @@ def _advise_on_lost_copies(view: View) -> list[StatusAdvice]:
     copies = [c for c in view.node_volumes if c.copy_of and CopyKind.LOST.matches(c.name)]
     if not copies:
         return []
+    if not is_change_disabled(view, GROUPS_AS_ONE_VOLUME):
+        kept = [(VolumeID(copy.copy_of, copy.owner), copy.name) for copy in copies]
+        followers = map_leading_copies(map_group_volumes(view), kept)
+        copies = [copy for copy in copies if VolumeID(copy.name, copy.owner) not in followers]
     places = [f"{copy.name} on {get_node_name(view, copy.node_id)}" for copy in copies]
     advice = StatusAdvice(
         Reason="lost-copy",

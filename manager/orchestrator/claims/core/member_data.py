@@ -31,7 +31,7 @@ from manager.state.queries.replication import (
     list_members,
 )
 from manager.state.queries.scopes import find_stack_scope
-from manager.state.queries.volume_ids import is_same_volume
+from manager.state.queries.volume_ids import VolumeID, is_same_volume
 from skep.api.errors import Conflict
 from skep.api.labels.table.replication import REPLICATION_PRIMARY, REPLICATION_SYNCED
 from skep.api.labels.volume_use import is_member_state
@@ -94,6 +94,17 @@ def list_member_data(state: State, service: Service) -> list[MemberData]:
 def iter_all_members(state: State) -> Iterator[MemberData]:
     """Yield the members of all visible groups."""
     return (member for group in list_groups(state) for member in list_member_data(state, group))
+
+
+def map_group_volumes(state: State) -> dict[VolumeID, str]:
+    """Map the volumes of all members to the names in slot 1 that stand for them.
+
+    Member state counts towards the group's first volume, and follows all volumes with data.
+    """
+    members = [member for member in iter_all_members(state) if member.replicated]
+    data = ((m, own, name) for m in members for name, own in m.replicated.items())
+    member_state = ((m, own, next(iter(m.replicated))) for m in members for own in m.own)
+    return {VolumeID(own, m.consumer.stack): name for m, own, name in (*data, *member_state)}
 
 
 def find_volume_member(state: State, volume: str, owner: str) -> MemberData | None:

@@ -13,6 +13,8 @@ DATABASES: Final = Topic("declared databases", "reference/backup-recipes.md", "s
 MEMBER_COUNT: Final = 3
 MEMBER_PROGRAM: Final = "skep-member"
 """The entrypoint of a service that `skep.failover` has expanded."""
+MEMBER_SECRET: Final = "SKEP_MEMBER_SECRET"  # noqa: S105 - a name
+"""With `_FILE`, the variable that names the members' secret."""
 
 
 class DatabaseKind(StrEnum):

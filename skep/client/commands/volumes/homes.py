@@ -6,12 +6,18 @@ A claim pins a volume, or a slot of a stateful service, to the node that has its
 from __future__ import annotations
 
 import argparse
-from functools import partial
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from urllib.parse import unquote
 
-from skep.api.types.claims import WARNING_HEADER, ClaimStatus
+from msgspec.structs import replace
+
+from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
+from skep.api.types.claims import WARNING_HEADER, ClaimState, ClaimStatus
 from skep.client.command import Command
+from skep.client.commands.volumes.listing import add_members_flag, wants_groups
 from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.connection.node import is_change_disabled
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_lines, print_warnings
 
@@ -19,9 +25,32 @@ _HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
 _CLAIM_HELP = "a name from `skep volume homes`, or SERVICE.SLOT for all data of a slot"
 
 
+def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
+    add_members_flag(parser)
+    add_format_flags(parser, quiet_help="print only the names")
+
+
 def _list(args: argparse.Namespace) -> None:
-    claims = connect(args).get("/cluster/claims", list[ClaimStatus])
+    api = connect(args)
+    claims = api.get("/cluster/claims", list[ClaimStatus])
+    has_groups = any(claim.GroupVolumes for claim in claims)
+    if has_groups and wants_groups(args) and not is_change_disabled(api, GROUPS_AS_ONE_VOLUME):
+        claims = [*_join_members(claims)]
     print_listing(args, claims, _HEADINGS, _format_row)
+
+
+def _join_members(claims: Sequence[ClaimStatus]) -> Iterator[ClaimStatus]:
+    """Join the claims of each group's members, except those that need attention."""
+    groups: dict[str, list[ClaimStatus]] = defaultdict(list)
+    for claim in claims:
+        if claim.GroupVolumes and claim.State is ClaimState.RUNNING and not claim.Reason:
+            groups[claim.Service].append(claim)
+    for claim in claims:
+        if claim not in (members := groups[claim.Service]):
+            yield claim
+        elif claim == members[0]:
+            homes = ",".join(dict.fromkeys(member.Hostname for member in members))
+            yield replace(claim, Name=claim.Service, Hostname=homes, Volumes=claim.GroupVolumes)
 
 
 def _format_row(claim: ClaimStatus) -> tuple[str, ...]:
@@ -77,9 +106,9 @@ def _send_claim_change(api: ApiClient, method: str, path: str, **query: str) -> 
 
 LS = Command(
     description="List the volumes and stateful slots that are pinned to a node, and the reason if "
-    "their tasks are waiting.",
+    "their tasks are waiting. The running members of a replication group share a row.",
     examples=("skep volume homes", "skep volume homes --format '{{.Name}} {{.Hostname}}'"),
-    add_arguments=partial(add_format_flags, quiet_help="print only the names"),
+    add_arguments=_add_list_arguments,
     run=_list,
 )
 ADOPT = Command(

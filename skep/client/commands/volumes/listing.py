@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -39,7 +40,23 @@ _LIST_TIMEOUT_S = 300.0
 _PRUNE_TIMEOUT_S = 3600.0
 
 
+def add_members_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --all, which `wants_groups` reads."""
+    parser.add_argument(
+        "-a",
+        "--all",
+        action="store_true",
+        help="list each member of a replication group, as -q and --format do",
+    )
+
+
+def wants_groups(args: argparse.Namespace) -> bool:
+    """Return whether a listing may have one row for the members of a replication group."""
+    return not (args.all or args.quiet or args.format)
+
+
 def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
+    add_members_flag(parser)
     add_filter_flag(
         parser,
         "name=PATTERN, stack=NAME, service=NAME, node=NAME, home=true|false, copies=true|false or "
@@ -49,10 +66,11 @@ def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(args: argparse.Namespace) -> None:
+    args.format = "json" if args.json else args.format
     query = {"filters": json.dumps(group_filters(args.filter))}
+    query |= {"groups": "true"} if wants_groups(args) else {}
     api = connect(args)
     listing = api.get("/cluster/volumes", VolumeListing, query=query, timeout_s=_LIST_TIMEOUT_S)
-    args.format = "json" if args.json else args.format
     columns = {}
     if any(v.LastProven for v in listing.Items) or not is_change_disabled(api, TRIAL_RESTORES):
         columns["PROVEN"] = _format_proof
@@ -69,22 +87,26 @@ def _list(args: argparse.Namespace) -> None:
 
 
 def _format_row(volume: ListedVolume) -> tuple[str, ...]:
-    if not volume.Home:
-        home = f"none (on {format_names(volume.Nodes)})" if volume.Nodes else "none"
-    else:
-        home = volume.Home if volume.Nodes else f"{volume.Home} (missing)"
     backup = format_age(volume.LastBackup, time.time_ns()) if volume.LastBackup else "never"
     if volume.BackupProblem:
         backup += f" ({volume.BackupProblem.removeprefix('backup-')})"
-    copies = format_names([*map(_format_copy, volume.Copies)])
+    copies = format_names([*map(_format_copy, _join_copies(volume.Copies))])
     return (
         volume.Name,
         _format_size(volume.Size),
         format_names(volume.Services),
-        home + " (uncleaned copy)" * volume.IsUncleaned,
+        _format_home(volume) + " (uncleaned copy)" * volume.IsUncleaned,
         copies,
         backup,
     )
+
+
+def _format_home(volume: ListedVolume) -> str:
+    if volume.Members:
+        return ", ".join((m.Home or "none") + " (missing)" * m.IsMissing for m in volume.Members)
+    if not volume.Home:
+        return f"none (on {format_names(volume.Nodes)})" if volume.Nodes else "none"
+    return volume.Home if volume.Nodes else f"{volume.Home} (missing)"
 
 
 def _format_proof(volume: ListedVolume) -> str:
@@ -102,6 +124,22 @@ def _format_standby(volume: ListedVolume) -> str:
 def _format_copy(copy: ListedCopy) -> str:
     size = "" if copy.Size is None else f", {format_bytes(copy.Size)}"
     return f"{copy.Node} ({'kept' if copy.IsKept else 'same name'}{size})"
+
+
+def _join_copies(copies: Sequence[ListedCopy]) -> list[ListedCopy]:
+    """Join the copies that one operation has kept of a replication group."""
+    leaders = {copy.PartOf for copy in copies}
+    sets: dict[str | int, list[ListedCopy]] = defaultdict(list)
+    for index, copy in enumerate(copies):
+        sets[copy.PartOf or (copy.Name if copy.Name in leaders else index)].append(copy)
+    return [
+        replace(
+            min(parts, key=lambda copy: bool(copy.PartOf)),
+            Node="+".join(dict.fromkeys(copy.Node for copy in parts)),
+            Size=None if None in (sizes := [c.Size for c in parts]) else sum(filter(None, sizes)),
+        )
+        for parts in sets.values()
+    ]
 
 
 def _format_size(size_bytes: int | None) -> str:
@@ -145,7 +183,12 @@ def _prune(args: argparse.Namespace) -> None:
     else:
         copies = _prune_after_asking(api, request)
     if copies or args.format:
-        print_listing(args, copies, _PRUNE_HEADINGS, _format_outcome)
+        print_listing(
+            args,
+            copies if args.format else _join_outcomes(copies),
+            _PRUNE_HEADINGS,
+            _format_outcome,
+        )
     else:
         print_lines(["There is no kept copy to delete."])
     outcomes = [copy.Outcome for copy in copies]
@@ -161,8 +204,9 @@ def _prune_after_asking(api: ApiClient, request: CopyPruneRequest) -> list[Prune
     removable = [copy for copy in planned if copy.Outcome is CopyOutcome.REMOVABLE]
     if not removable:
         return planned
-    print_lines(format_table([_PRUNE_HEADINGS, *map(_format_outcome, planned)]), sys.stderr)
-    if not ask(f"Delete {_count_copies(removable)} for good?"):
+    rows = map(_format_outcome, _join_outcomes(planned))
+    print_lines(format_table([_PRUNE_HEADINGS, *rows]), sys.stderr)
+    if not ask(f"Delete {_count_copies(_join_outcomes(removable))} for good?"):
         raise InvalidArgument("nothing was deleted: answer with y, or use --yes")
     spared = [copy for copy in planned if copy.Outcome is CopyOutcome.SPARED]
     confirmed = replace(request, IDs=[copy.ID for copy in removable])
@@ -179,6 +223,17 @@ def _send_prune(api: ApiClient, request: CopyPruneRequest) -> list[PrunedCopy]:
     )
 
 
+def _join_outcomes(copies: Sequence[PrunedCopy]) -> list[PrunedCopy]:
+    """Join the copies of a replication group that have the same outcome."""
+    joined = {
+        (copy.NodeID, copy.Name): copy
+        for outcome in CopyOutcome
+        for copy in _join_copies([c.Copy for c in copies if c.Outcome is outcome])
+    }
+    keyed = (((pruned.Copy.NodeID, pruned.Copy.Name), pruned) for pruned in copies)
+    return [replace(pruned, Copy=joined[key]) for key, pruned in keyed if key in joined]
+
+
 def _format_outcome(pruned: PrunedCopy) -> tuple[str, ...]:
     copy, state = pruned.Copy, str(pruned.Outcome)
     if pruned.Reason:
@@ -192,6 +247,7 @@ LS = Command(
     description="List the named volumes of all nodes: their size, the services that mount them, "
     "their home node, the copies that are left elsewhere, the last good backup, and when a trial "
     "restore has last proven one. Standby copies add a column with their nodes and ages.\n\n"
+    "A replication group is one volume, with the homes of all members and the size of one. "
     "A volume shows no size while its node is unreachable or still measuring it.",
     examples=(
         "skep volume ls",
@@ -206,6 +262,7 @@ PRUNE = Command(
     "asks first. It deletes no other volume, and spares a copy while its volume is missing, is on "
     "a node that does not answer, or is being moved, backed up or restored. The copy of a "
     "recovered node (`VOLUME.lost-ID`) is deleted only if you name it, or with --force.\n\n"
+    "The copies that one operation has kept of a replication group count as one.\n\n"
     "It exits with 1 if a deletion fails, or if it spares a copy of a volume that you have named.",
     examples=(
         "skep volume prune --dry-run",

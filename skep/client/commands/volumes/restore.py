@@ -79,8 +79,11 @@ def _format_plan(plan: RestorePlan, *, is_dry_run: bool) -> Iterator[str]:
             yield f"  a one-off task of {volume.LoadedBy} would load the dump"
         if is_dry_run and volume.Replaces:
             yield f"  the present data on {' and '.join(volume.Replaces)} would be kept as a copy"
+    if plan.OtherNodes:
+        action = "would get" if is_dry_run else "get"
+        yield f"  the members on {', '.join(plan.OtherNodes)} {action} that data too"
     if is_dry_run and plan.Services and not plan.Problems:
-        nodes = sorted({plan.Node, *(volume.Node for volume in plan.Volumes if volume.Node)})
+        nodes = sorted({plan.Node, *plan.OtherNodes, *(v.Node for v in plan.Volumes if v.Node)})
         yield f"  {', '.join(plan.Services)} would start again on {', '.join(nodes)}"
 
 

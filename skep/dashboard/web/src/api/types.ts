@@ -393,6 +393,14 @@ export interface ListedCopy {
   Size: number | null;
   IsKept: boolean;
   KeptAt: string;
+  PartOf: string;
+}
+
+export interface ListedMember {
+  Name: string;
+  Home: string;
+  Volumes: Array<string>;
+  IsMissing: boolean;
 }
 
 export interface ListedStandby {
@@ -415,6 +423,7 @@ export interface ListedVolume {
   IsFilesOnly: boolean;
   IsUncleaned: boolean;
   Standby: ListedStandby;
+  Members: Array<ListedMember>;
 }
 
 export interface ManagerReport {

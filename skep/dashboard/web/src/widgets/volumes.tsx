@@ -1,6 +1,6 @@
 /** The rows of `skep volume ls`, for the pages that show volumes. */
 
-import type { ListedCopy, ListedVolume, VolumeListing } from "~/api/types";
+import type { ListedCopy, ListedMember, ListedVolume, VolumeListing } from "~/api/types";
 import { formatBytes, NONE } from "~/core/format";
 import { withQuery } from "~/core/url";
 import { useMay } from "~/state/context";
@@ -24,7 +24,7 @@ export const VOLUME_COLUMNS: Column<ListedVolume>[] = [
   {
     title: "Copies",
     kind: "text",
-    cell: ({ Copies }) => joinNames(Copies.map(formatCopy)),
+    cell: ({ Copies }) => joinNames(groupCopies(Copies).map(formatCopies)),
   },
   { title: "Standby", cell: (volume) => <Standby volume={volume} /> },
   { title: "Last backup", cell: (volume) => <Backup volume={volume} /> },
@@ -33,16 +33,17 @@ export const VOLUME_COLUMNS: Column<ListedVolume>[] = [
 
 export const getVolumeKey = ({ Name, Stack, Home }: ListedVolume) => `${Name} ${Stack} ${Home}`;
 
-/** Follow the first volumes that match the filters, if the user may list volumes. */
-export function useVolumes(filters: object | false) {
+/** Follow the first matching volumes, if the user may. `groups` joins a group's members. */
+export function useVolumes(filters: object | false, groups = false) {
   const mayList = useMay()("list volume");
-  const target = mayList && filters && withQuery("/cluster/volumes", { filters, limit: PAGE_SIZE });
+  const target =
+    mayList && filters && withQuery("/cluster/volumes", { filters, groups, limit: PAGE_SIZE });
   return useQuery<VolumeListing>(target, { everyMs: VOLUMES_POLL_MS, ignoresEvents: true }).data;
 }
 
 /** The volumes of a stack or a node; nothing if it has none. */
 export function VolumesCard({ filters }: { filters: object }) {
-  const { Items = [], Total = 0 } = useVolumes(filters) ?? {};
+  const { Items = [], Total = 0 } = useVolumes(filters, true) ?? {};
   if (!Total) return null;
   return (
     <Card title="Volumes">
@@ -68,13 +69,27 @@ function ServiceLinks({ names }: { names: string[] }) {
   );
 }
 
-function HomeNode({ volume: { Home, Nodes } }: { volume: ListedVolume }) {
+function HomeNode({ volume: { Home, Nodes, Members } }: { volume: ListedVolume }) {
+  if (Members?.length) return <MemberHomes members={Members} />;
   if (!Home)
     return <span class="muted">none{Nodes.length > 0 && ` (on ${joinNames(Nodes)})`}</span>;
   return (
     <span class="row">
       <ObjectLink kind="node" name={Home} />
       {!Nodes.length && <Badge state="missing" tone="bad" />}
+    </span>
+  );
+}
+
+function MemberHomes({ members }: { members: ListedMember[] }) {
+  return (
+    <span class="row">
+      {members.map(({ Name, Home, IsMissing }) => (
+        <span key={Name} class="row" title={Name}>
+          {Home ? <ObjectLink kind="node" name={Home} /> : <span class="muted">none</span>}
+          {IsMissing && <Badge state="missing" tone="bad" />}
+        </span>
+      ))}
     </span>
   );
 }
@@ -111,8 +126,18 @@ function Proof({ volume: { LastProven, IsFilesOnly } }: { volume: ListedVolume }
   );
 }
 
-function formatCopy({ Node, IsKept, Size }: ListedCopy): string {
-  return `${Node} (${IsKept ? "kept" : "same name"}${Size == null ? "" : `, ${formatBytes(Size)}`})`;
+/** Join the copies that one operation has kept of a replication group. */
+function groupCopies(copies: ListedCopy[]): ListedCopy[][] {
+  return copies
+    .filter(({ PartOf }) => !PartOf)
+    .map((first) => [first, ...copies.filter(({ PartOf }) => PartOf === first.Name)]);
+}
+
+function formatCopies(parts: ListedCopy[]): string {
+  const nodes = [...new Set(parts.map(({ Node }) => Node))].join("+");
+  const bytes = parts.reduce((sum, { Size }) => sum + (Size ?? Number.NaN), 0);
+  const size = Number.isNaN(bytes) ? "" : `, ${formatBytes(bytes)}`;
+  return `${nodes} (${parts[0]?.IsKept ? "kept" : "same name"}${size})`;
 }
 
 export function joinNames(names: string[]): string {

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 
+from manager.data.operations.queries import render_operation
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import InstallVolume
+from tests.stateful.specs import with_container
 from tests.unit.manager.data.groups import (
     DAMAGED,
+    Groups,
+    group,
     groups_fixture,  # noqa: F401 - a fixture
 )
 from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes
@@ -73,6 +80,9 @@ def test_group_without_a_primary_on_the_restored_data_gets_its_old_data_back(gro
     assert (restore.phase, groups.rows) == (Phase.FAILED, ["new"] * 3)
     assert "shop_db has no primary yet; the old data is back" in restore.message
     assert groups.read(groups.home(1))["shop_rows.failed"] == DAMAGED
+    assert [note.partition(" as ")[0] for note in restore.notes] == [
+        "the group keeps the restored data of shop_rows"
+    ]
 
 
 @pytest.mark.slow_cases
@@ -142,3 +152,38 @@ def test_volume_of_a_removed_group_is_not_restored_alone(groups):
 
     with pytest.raises(Conflict, match="other members would undo the restore"):
         groups.start_restore("shop_rows", Replace=True)
+
+
+def test_plan_progress_and_result_name_one_volume(groups):
+    plan = groups.start_restore("shop_rows", Replace=True)
+    restore = groups.finish(plan)
+
+    assert ([volume.Name for volume in plan.Volumes], len(plan.OtherNodes)) == (["shop_rows"], 2)
+    assert render_operation(groups.view, restore).Volumes == ["shop_rows"]
+    assert restore.notes == [
+        f"the group keeps its old copy of shop_rows as shop_rows.replaced-{restore.id[:8]}, until "
+        "`skep volume prune`"
+    ]
+
+
+def test_older_level_names_all_volumes(groups):
+    groups.set_level(CompatibilityLevel.V0_5)
+
+    plan = groups.start_restore("shop_rows", Replace=True)
+
+    assert (len(plan.Volumes), plan.OtherNodes) == (6, [])
+    assert len(render_operation(groups.view, groups.finish(plan)).Volumes) == 6
+
+
+@pytest.mark.parametrize(("command", "is_warned"), [("skep-member", False), ("own-member", True)])
+def test_secret_that_the_members_set_themselves_gets_no_warning(command, is_warned):
+    environment = ["SKEP_MEMBER_SECRET_FILE=/run/secrets/shop_key"]
+    members = with_container(group(secrets=("shop_key",)), Command=[command], Env=environment)
+    with closing(Groups()) as groups:
+        groups.back_up("shop_rows")
+        groups.deploy(stack(members, key=b"new"))
+        groups.report_all()
+
+        plan = groups.start_restore("shop_rows", Replace=True, DryRun=True)
+
+    assert any("older than the secret shop_key" in text for text in plan.Warnings) == is_warned

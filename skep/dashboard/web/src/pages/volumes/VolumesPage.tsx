@@ -17,7 +17,11 @@ export function VolumesPage() {
   const page = { offset: (usePageNumber() - 1) * PAGE_SIZE, limit: PAGE_SIZE };
   const operations = useActiveOperations();
   const list = useQuery<VolumeListing>(
-    withQuery("/cluster/volumes", { filters: search ? { name: [search] } : undefined, ...page }),
+    withQuery("/cluster/volumes", {
+      filters: search ? { name: [search] } : undefined,
+      groups: true,
+      ...page,
+    }),
     { everyMs: VOLUMES_POLL_MS, version: operations.map(({ ID }) => ID).join() },
   );
   const failures = list.data?.Failures ?? [];
