@@ -18,9 +18,11 @@ from skep.postgres_member.calls import call_patroni, fetch_reports
 from skep.postgres_member.core.config import RUN_DIR, STATE_DIR, MemberConfig
 from skep.postgres_member.core.fence import LogEnd
 from skep.postgres_member.core.formation import MemberReport
+from skep.postgres_member.core.limits import select_limits
 from skep.postgres_member.core.progress import ReplayProgress
 from skep.postgres_member.credentials import derive_password, derive_verifier
 from skep.postgres_member.files import log, read_file, write_file
+from skep.postgres_member.restarts import LimitRestart
 from skep.postgres_member.settings import write_access_files
 
 _STATUS_LIFETIME_S = 10
@@ -41,6 +43,7 @@ class MemberMonitor:
         self._status: dict[str, Any] = {}
         self._peers: Sequence[MemberReport] = ()
         self._progress = ReplayProgress()
+        self._restart = LimitRestart(config)
         self._answered_s = self._written_s = self._progressed_s = time.monotonic()
 
     def start(self) -> None:
@@ -71,6 +74,8 @@ class MemberMonitor:
             is_disk_writable=now_s - self._written_s < _DISK_TIMEOUT_S,
             position=position,
             timeline=timeline,
+            limits=select_limits(self.settings),
+            exceeds_limits=self._restart.is_needed,
         )
 
     def measure_lag_bytes(self) -> int | None:
@@ -135,6 +140,8 @@ class MemberMonitor:
             sql.reset_unsafe_settings(query)
             if own.is_primary:
                 sql.repair_password(query, self.verifier)
+            self._restart.inspect(query, own.limits)
+        self._restart.run_if_due(self.report(), self._peers)
         # A new leader of etcd renews all leases, which would prolong a dead primary's lock.
         standbys = [peer.slot for peer in self._peers if peer.is_synced and peer.is_disk_writable]
         if own.is_primary and standbys:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from skep.postgres_member.core.config import (
     BASE_CONF,
+    LIMITS_FILE,
     LOCAL_SETTINGS,
     ROLE,
     RUN_DIR,
@@ -21,6 +22,7 @@ from skep.postgres_member.core.config import (
     format_settings,
     format_user_conf,
 )
+from skep.postgres_member.core.limits import select_limits
 from skep.postgres_member.core.options import CHECKED_SETTINGS, Refusal, check_settings
 from skep.postgres_member.files import read_file, write_file
 
@@ -54,13 +56,15 @@ def read_settings(config: MemberConfig, names: Iterable[str]) -> dict[str, str]:
 
 
 def load_settings(config: MemberConfig) -> dict[str, str]:
-    """Return the checked settings that the member needs."""
+    """Return the checked settings that the member needs, and publish its limits."""
     settings = read_settings(
         config, {*CHECKED_SETTINGS, *SHARED_SETTINGS, *LOCAL_SETTINGS, "data_directory"}
     )
     check_settings(settings)
     if Path(settings["data_directory"]) != Path(config.data_dir):
         raise Refusal("a member takes its data directory only from PGDATA: set that variable")
+    limits = select_limits(settings)
+    write_file(Path(LIMITS_FILE), " ".join(f"{name}={value}" for name, value in limits.items()))
     return settings
 
 

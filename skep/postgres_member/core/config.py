@@ -13,6 +13,7 @@ CERTIFICATE: Final = f"{RUN_DIR}/member.pem"
 KEY: Final = f"{RUN_DIR}/member.key"
 USER_CONF: Final = f"{RUN_DIR}/user.conf"
 BASE_CONF: Final = f"{RUN_DIR}/base.conf"
+LIMITS_FILE: Final = f"{RUN_DIR}/limits"  # for `check_settings` in skep/api/recipes/postgres.toml
 SCOPE: Final = "skep-member"
 ROLE: Final = "skep_replication"
 ETCD_PORT: Final = 2379

@@ -13,7 +13,7 @@ A missing report never counts as an empty member.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
@@ -28,6 +28,7 @@ class MemberReport:
     group:    the id of the group whose etcd state the member has.
     is_plain: a server outside the group has run on the data, which may have unique rows.
     is_stale: the data is of an earlier generation, and slot 1 has its successor.
+    limits:   the limits that its task declares; its server still `exceeds_limits` until a restart.
     """
 
     slot: int
@@ -43,6 +44,8 @@ class MemberReport:
     is_disk_writable: bool = True
     position: int = 0
     timeline: int = 0
+    limits: dict[str, int] = field(default_factory=dict, hash=False)
+    exceeds_limits: bool = False
 
 
 class StartAction(Enum):
