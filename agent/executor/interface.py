@@ -81,6 +81,10 @@ class Executor(Protocol):
         """Add labels to an existing volume."""
         ...
 
+    async def remove_stray_volume(self, name: str) -> None:
+        """Delete a volume if it has no claim's label, no container and no content."""
+        ...
+
     def find(self, name: str) -> str | None:
         """Return the id of the container with this name; None if there is none."""
         ...

@@ -19,6 +19,7 @@ from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     KEEPS_ANONYMOUS_LABEL,
+    PROVISIONAL,
     SINGLE_LABEL,
     list_claimable_volumes,
     parse_claim_names,
@@ -125,6 +126,14 @@ async def label_claimed_volumes(
     for source, claim in _find_claim_names(task, container).items():
         if not source.startswith("/"):
             await executor.label_volume(source, {VOLUME_CLAIM.name: claim})
+
+
+def select_required(task: AssignedTask, unnamed: list[str]) -> list[str]:
+    """Return the unnamed volumes that must stay even if the task never runs."""
+    if task.ServiceLabels.get(KEEPS_ANONYMOUS_LABEL) != PROVISIONAL:
+        return unnamed
+    claimed = task.ServiceLabels.get(CLAIMED_VOLUMES_LABEL, "").split(",")
+    return [name for name in unnamed if name in claimed]
 
 
 def _find_claim_names(task: AssignedTask, container: TaskContainer) -> dict[str, str]:

@@ -23,6 +23,7 @@ from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import (
     check_claimed_volumes,
     label_claimed_volumes,
+    select_required,
     with_image_volumes,
     with_staged_image_volumes,
 )
@@ -131,7 +132,10 @@ class TaskController:
         if self.container_id is None:
             await self._create(container)
         await label_claimed_volumes(self._env.executor, self._task, container)
-        for volume in self.list_unnamed_volumes():
+        await self._label_volumes(select_required(self._task, self.list_unnamed_volumes()))
+
+    async def _label_volumes(self, unnamed: list[str]) -> None:
+        for volume in unnamed:
             await self._env.executor.label_volume(volume, {VOLUME_CLAIM.name: volume})
 
     def list_unnamed_volumes(self) -> list[str]:
@@ -201,6 +205,8 @@ class TaskController:
             exit_status = await self._env.executor.wait_exit(container_id)
             if exit_status.code != 0:
                 raise NonZeroExit(exit_status)
+        # Once the task is reported as running, the managers require its volumes.
+        await self._label_volumes(self.list_unnamed_volumes())
 
     async def _try_launch(self, container_id: str) -> bool:
         """Start the container's process; return False if another writer has just started first."""
@@ -347,7 +353,10 @@ class TaskController:
         await self.shut_down()
         container_id = self.container_id
         if container_id is not None:
+            volumes = self.list_unnamed_volumes()
             await self._env.executor.remove(container_id)
+            for volume in volumes:
+                await self._env.executor.remove_stray_volume(volume)
 
     def _require_container(self) -> str:
         container_id = self.container_id

@@ -47,6 +47,7 @@ from engine.runtime.core.mount_points import HiddenFile
 from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts
+from engine.volumes.remove import remove_if_stray
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.effective_config import describe_image
 from skep.api.errors import NoSuchContainer, NotFound, NotModified, SkepError
@@ -159,6 +160,10 @@ class EngineExecutor:
     async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
         """Add labels to an existing volume."""
         await add_labels(self._env.volumes, name, labels)
+
+    async def remove_stray_volume(self, name: str) -> None:
+        """Delete a volume if it has no claim's label, no container and no content."""
+        await remove_if_stray(self._env.volumes, name)
 
     def find(self, name: str) -> str | None:
         """Return the id of the container with this name."""

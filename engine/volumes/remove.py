@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from engine.core.volume import ANONYMOUS_LABEL, PRUNE_KEYS
 from engine.volumes.driver import get_driver
@@ -48,6 +49,16 @@ async def remove(
             _check_removal(env, record, check)
             await get_driver(env, record).remove(record, force=force)
     env.events.publish("volume", "destroy", name, {"driver": record.driver}, owner=record.stack)
+
+
+async def remove_if_stray(env: VolumesEnv, name: str) -> None:
+    """Delete a local volume that has no claim's label, no container, and not one byte."""
+    record = env.store.find(name)
+    if record is None or not record.is_local or VOLUME_CLAIM.name in (record.labels or {}):
+        return
+    if not env.store.references(name) and not await env.disk.usage(name):
+        with suppress(VolumeInUse):
+            await remove(env, name, force=True)
 
 
 def _check_removal(

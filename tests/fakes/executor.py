@@ -80,6 +80,11 @@ class FakeExecutor:
         """Add labels to a volume."""
         self.volume_labels.setdefault(name, {}).update(labels)
 
+    async def remove_stray_volume(self, name: str) -> None:
+        """Delete a volume without labels."""
+        if not self.volume_labels.get(name):
+            self.volume_labels.pop(name, None)
+
     async def ensure_image(
         self,
         reference: str,

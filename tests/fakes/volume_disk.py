@@ -13,6 +13,7 @@ class FakeVolumeDisk:
 
     def __init__(self) -> None:
         self.present: set[str] = set()
+        self.empty: set[str] = set()
         self.foreign: set[str] = set()
         self.mounted: dict[str, dict[str, str]] = {}
         self.copies: list[tuple[str, str, str, bool]] = []
@@ -71,8 +72,8 @@ class FakeVolumeDisk:
         await self.copy_up(str(target), subpath, root, destination, is_exclusive=False)
 
     async def usage(self, name: str) -> int:
-        """Return 4096 bytes for every existing volume."""
-        return 4096 if name in self.present else 0
+        """Return 4096 bytes for every existing volume that is not in `empty`."""
+        return 4096 if name in self.present - self.empty else 0
 
     async def sweep(self) -> None:
         """Record the call."""

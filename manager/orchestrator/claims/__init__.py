@@ -9,6 +9,7 @@
     core/writers.py      declares the guards of a task's data, and foresees the node's refusal
     core/findings.py     reports second writers that already run
     core/first_starts.py records whether a new database has completed its initialization
+    core/image_volumes.py  drops the claim on an image's volume that no task has run well with
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
@@ -27,7 +28,7 @@ Invariants:
   store records the node before any data is written there. Volumes declared by an image are claimed
   when the node reports the container.
 - A claim outlives its tasks, its service and its node. Once it has volumes, only a user can
-  release it, or the end of its replication group.
+  release it, or the end of its replication group. A provisional claim is the exception.
 - The node refuses a task whose claimed volume is missing (agent/tasks/claimed_volumes.py).
 - The node admits only the permitted writers of a task's data, by the task's labels
   (engine/containers/exclusive_mounts.py).

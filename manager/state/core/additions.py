@@ -171,6 +171,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "last_role": 5,
         "generation": 5,
         "data_copy": 5,
+        "only_task_id": 6,
     },
     Revision: {"stack_revision": 5},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5, "Image": 6},

@@ -60,6 +60,8 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     restores:  the last restore of each volume, which a recovery must not undo.
     last_role:   the slot's role when its replication group last had a primary; None if no member.
     generation:  the time at which a replication group last ended on `source`; 0 if none has.
+    only_task_id:  for a volume of an image, the only task that has run well with it; "" while none
+                   has, and None once several have.
 
     A claim with a source but no node is a tombstone: it records that the claim was released, so
     that older copies of the data are not adopted again.
@@ -78,6 +80,12 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     last_role: MemberRole | None = None
     generation: int = 0
     data_copy: DataCopy | None = None
+    only_task_id: str | None = None
+
+    @property
+    def is_provisional(self) -> bool:
+        """Whether the volume is an image's, and has only the data of tasks that never ran well."""
+        return self.only_task_id == "" and not self.restores
 
     @property
     def is_unfilled(self) -> bool:

@@ -19,6 +19,9 @@ CLAIMS_LABEL: Final = "internal.skep.claims"
 KEEPS_ANONYMOUS_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 """Marks a task whose anonymous volumes carry over to the next task in its slot."""
 
+PROVISIONAL: Final = "provisional"
+"""That label's value if the managers require an image's volume only once a task has run with it."""
+
 EXCLUSIVE_LABEL: Final = "internal.skep.exclusive-mounts"
 """A label of a task and its container: the mount sources that allow one writer, with commas."""
 

@@ -198,6 +198,9 @@ class SimulatedEngine:
     async def label_volume(self, name: str, labels) -> None:
         self.volumes[name].labels.update(labels)
 
+    async def remove_stray_volume(self, name: str) -> None:
+        """Keep the volume, as if it had content."""
+
     def find(self, name: str) -> str | None:
         return name if name in self.containers else None
 

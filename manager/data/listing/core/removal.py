@@ -10,6 +10,7 @@ from manager.data.core.locations import UnknownVolume
 from manager.data.listing.core.rows import Answers, VolumeGroup, group_volumes
 from manager.data.listing.core.users import index_users
 from manager.orchestrator.claims.core.binding import store_claim
+from manager.orchestrator.claims.core.image_volumes import is_left_behind
 from manager.orchestrator.claims.core.member_data import find_volume_member
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
@@ -104,7 +105,8 @@ def _find_group(view: View, answers: Answers, name: str, node_id: str) -> Volume
 
 
 def _check_unmounted(view: View, group: VolumeGroup) -> None:
-    if member := find_volume_member(view, group.name, group.owner):
+    member = find_volume_member(view, group.name, group.owner)
+    if member and not (group.claim and is_left_behind(view.unfiltered, group.claim)):
         raise Conflict(
             f"the member {member.name} mounts {group.name}: first remove the service; or let it "
             f"clone into empty volumes with `skep node recover --member {member.name}`"

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from manager.data.core.groups import is_slot_mounting
 from manager.inventory.core.mounts import has_named_volumes, list_service_mounts
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.image_volumes import is_left_behind
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
@@ -31,7 +32,8 @@ def _list_volumes(view: State, service: Service) -> set[str]:
     spec = service.spec
     # The specs do not name the unnamed volumes that carry over.
     claims = view.claims.by(service=spec.Name)
-    names = {c.source for c in claims if c.source and c.slot and is_slot_mounting(view, c)}
+    unnamed = (c for c in claims if c.source and c.slot and is_slot_mounting(view, c))
+    names = {claim.source for claim in unnamed if not is_left_behind(view, claim)}
     if has_named_volumes(spec.TaskTemplate):
         is_per_slot = any("{{" in (mount.Source or "") for mount in list_mounts(spec.TaskTemplate))
         slot_count = min(max(get_replicas(spec), 1), _MAX_SLOTS) if is_per_slot else 1

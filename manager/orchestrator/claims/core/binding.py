@@ -57,6 +57,7 @@ from manager.orchestrator.claims.core.groups import (
     record_member,
     record_primary,
 )
+from manager.orchestrator.claims.core.image_volumes import record_run
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
     is_stateful,
@@ -92,6 +93,7 @@ from skep.api.types.claims import (
     GENERATION_LABEL,
     HAS_DATA_LABEL,
     KEEPS_ANONYMOUS_LABEL,
+    PROVISIONAL,
     SUCCESSOR_LABEL,
     format_claim_names,
 )
@@ -167,7 +169,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
             return None
         labels = _hand_over_data(tx, consumer, task)
     if _keeps_anonymous_volumes(tx, consumer):
-        labels[KEEPS_ANONYMOUS_LABEL] = ""
+        labels[KEEPS_ANONYMOUS_LABEL] = PROVISIONAL * (tx.schema >= FIELDS[Claim]["only_task_id"])
     labels |= build_wait_labels(tx, consumer, task)
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
@@ -235,8 +237,12 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     """Handle a status report: bind the task's volumes, or drop an unused reservation."""
     record_first_start(tx, old, task)
     record_primary(tx, old, task)
-    if has_container(old):
-        return
+    if not has_container(old):
+        _bind_volumes(tx, task)
+    record_run(tx, old, task)
+
+
+def _bind_volumes(tx: Transaction, task: Task) -> None:
     if (claim := find_slot_claim(tx, task)) is not None and claim.node_id == task.node_id:
         _update_slot_claim(tx, claim, task)
     consumer = get_task_consumer(tx, task) if is_bound_task(task) else None
@@ -249,7 +255,9 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     if task.desired_state <= TaskState.RUNNING:
         for source in task.status.UnnamedVolumes or ():
             if not tx.claims.count(source=source):
-                store_claim(tx, build_claim(tx, consumer, source, task.node_id, is_bound=True))
+                claim = build_claim(tx, consumer, source, task.node_id, is_bound=True)
+                is_provisional = task.service_labels[KEEPS_ANONYMOUS_LABEL] == PROVISIONAL
+                store_claim(tx, replace(claim, only_task_id="" if is_provisional else None))
 
 
 def build_claim(
@@ -330,10 +338,11 @@ def _build_claim_labels(tx: Transaction, consumer: VolumeConsumer) -> dict[str, 
     claims = list_consumer_claims(tx, consumer)
     if not claims:
         return {}
-    volumes = dict.fromkeys(name for claim in claims for name in claim.volumes)
+    required = [claim for claim in claims if not claim.is_provisional]
+    volumes = dict.fromkeys(name for claim in required for name in claim.volumes)
     labels = {CLAIMED_VOLUMES_LABEL: ",".join(volumes)}
     if [claim.id for claim in claims] != [claim_id(consumer.name, consumer.slot)]:
-        names = {source: claim.name for claim in reversed(claims) for source in claim.sources}
+        names = {source: c.name for c in reversed(required) for source in c.sources}
         labels[CLAIMS_LABEL] = format_claim_names(names)
     return labels
 

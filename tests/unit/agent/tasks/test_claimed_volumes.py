@@ -9,10 +9,16 @@ from agent.tasks.claimed_volumes import (
     ClaimedVolumeMissing,
     check_claimed_volumes,
     label_claimed_volumes,
+    select_required,
     with_image_volumes,
 )
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_ANONYMOUS_LABEL
+from skep.api.types.claims import (
+    CLAIMED_VOLUMES_LABEL,
+    CLAIMS_LABEL,
+    KEEPS_ANONYMOUS_LABEL,
+    PROVISIONAL,
+)
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.executor import FakeExecutor
 
@@ -93,3 +99,11 @@ def test_volumes_of_an_image_get_names_where_nothing_else_is_mounted(labels, add
 
     assert [mount.Target for mount in mounts[len(MOUNTS) :]] == added
     assert all(mount.Source.startswith("db.2.pg-") for mount in mounts[len(MOUNTS) :])
+
+
+@pytest.mark.parametrize(("value", "required"), [("", ["old", "new"]), (PROVISIONAL, ["old"])])
+def test_new_volume_of_an_image_is_required_at_once_only_for_older_managers(value, required):
+    task = build_task("old")
+    task.ServiceLabels[KEEPS_ANONYMOUS_LABEL] = value
+
+    assert select_required(task, ["old", "new"]) == required

@@ -7,7 +7,7 @@ import pytest
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect
 from engine.volumes.mount import acquire, release
-from engine.volumes.remove import remove
+from engine.volumes.remove import remove, remove_if_stray
 from skep.api.errors import Conflict, NoSuchVolume
 from tests.unit.engine.volumes.harness import VolumesHarness
 
@@ -43,3 +43,16 @@ async def test_removing_a_missing_volume_needs_force(harness: VolumesHarness) ->
 
     with pytest.raises(NoSuchVolume):
         await remove(harness.env, "none")
+
+
+@pytest.mark.parametrize("reason", ["", "label", "container", "content"])
+async def test_stray_volume_is_removed_only_without_any_reason_to_keep_it(harness, reason) -> None:
+    await create(harness.env, "data", labels={"skep.claim": "db.1"} if reason == "label" else {})
+    if reason == "container":
+        acquire(harness.env, "data", "c1")
+    if reason != "content":
+        harness.disk.empty.add("data")
+
+    await remove_if_stray(harness.env, "data")
+
+    assert (harness.env.store.find("data") is not None) == bool(reason)
