@@ -17,11 +17,16 @@ _TIMEOUT_NS: Final = MINUTE_NS
 
 async def run_script(env: ContainersEnv, container_id: str, script: str) -> int:
     """Return a script's exit code; NO_EXIT_CODE if it cannot start, or does not end in time."""
+    exit_code, _ = await read_script(env, container_id, script)
+    return exit_code
+
+
+async def read_script(env: ContainersEnv, container_id: str, script: str) -> tuple[int, str]:
+    """Like `run_script`, but also return the output, in which no secret is masked."""
     try:
         record = env.store.resolve(container_id)
         check_can_exec(record)
         probe = Probe(command=build_guarded_command(script), timeout_ns=_TIMEOUT_NS)
-        exit_code, _ = await run_unlisted_probe(env, record, probe)
+        return await run_unlisted_probe(env, record, probe)
     except (SkepError, OSError):
-        return NO_EXIT_CODE
-    return exit_code
+        return NO_EXIT_CODE, ""

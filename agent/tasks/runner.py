@@ -13,6 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.databases.passwords import PasswordSetter
+from agent.databases.settings import SettingsMonitor
 from agent.executor.core.task_to_container import task_name
 from agent.executor.interface import RunningContainer
 from agent.readiness.monitor import ReadinessMonitor
@@ -30,6 +31,7 @@ from agent.tasks.core.task_step import (
 from skep.api.databases import find_declared_server
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
+from skep.api.types.database_settings import SettingsReport
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.readiness import ReadinessReport
 from skep.api.types.tasks import (
@@ -107,6 +109,7 @@ class TaskRunner:
         self.reloader = reloader
         self.role_monitor: RoleMonitor | None = None
         self.password_setter: PasswordSetter | None = None
+        self.settings_monitor: SettingsMonitor | None = None
         self.status = status
         self._controller = controller
         self._now = now
@@ -182,6 +185,8 @@ class TaskRunner:
                 await self._controller.start()
                 if self.password_setter is not None and (container_id := self.container_id):
                     await self.password_setter.attempt(container_id)
+                if self.settings_monitor is not None and (container_id := self.container_id):
+                    await self.settings_monitor.check(container_id)
             case ControllerCall.WAIT:
                 await self._wait()
                 return 0
@@ -204,6 +209,8 @@ class TaskRunner:
             waits.append(self.role_monitor.watch(container_id))
         if (setter := self.password_setter) and (container_id := self.container_id):
             waits.append(setter.watch(container_id, self.role_monitor, self._report_password))
+        if self.settings_monitor is not None and (container_id := self.container_id):
+            waits.append(self.settings_monitor.watch(container_id, self._report_settings))
         await (wait_first(*waits) if len(waits) > 1 else waits[0])
 
     async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
@@ -238,9 +245,17 @@ class TaskRunner:
             self.status = replace(self.status, Err=problem)
             await self._on_status(self.task, self.status)
 
+    async def _report_settings(self, report: SettingsReport) -> None:
+        if report != self.status.Settings:
+            self.status = replace(self.status, Settings=report)
+            await self._on_status(self.task, self.status)
+
     async def _report_reload(self, reload: ReloadStatus) -> None:
         # Keep the timestamp: clients display it as the time when the task started running.
         reload = replace(reload, Err=reload.Err[:_MAX_ERROR_LENGTH])
+        if self.settings_monitor is not None and (container_id := self.container_id):
+            await self.settings_monitor.check(container_id)  # a new file may need a restart
+            self.status = replace(self.status, Settings=self.settings_monitor.report)
         self.status = replace(self.status, Reload=reload)
         await self._on_status(self.task, self.status)
 
@@ -259,6 +274,7 @@ class TaskRunner:
             ContainerStatus=self._build_container_status(exit_code),
             PortStatus=self._build_port_status(status.State),
             Readiness=self._readiness.report if self._readiness and is_running else None,
+            Settings=self.settings_monitor.report if self.settings_monitor and is_running else None,
             UnnamedVolumes=self._controller.list_unnamed_volumes() or self.status.UnnamedVolumes,
             Image=self.status.Image or self._describe_database_image(),
         )

@@ -16,6 +16,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.databases.passwords import PasswordSetter, RunScript
+from agent.databases.settings import ReadScript, SettingsMonitor
 from agent.executor.core.assignments import Assignments, AssignmentsMessage, RunningTask
 from agent.executor.core.task_to_container import (
     TaskContainer,
@@ -106,6 +107,7 @@ class WorkerEnv:
     probes: PortProbes | None = None
     replication: ReplicationEnv | None = None
     run_script: RunScript | None = None
+    read_script: ReadScript | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
@@ -407,6 +409,11 @@ class TaskWorker:
         is_replica = ONE_OFF_LABEL not in task.ServiceLabels
         if self._env.run_script and database and database.passwords and is_replica:
             runner.password_setter = PasswordSetter(self._env.run_script, self._env.clock, database)
+        script = database.build_settings_check() if database and is_replica else ""
+        if self._env.read_script and script:
+            runner.settings_monitor = SettingsMonitor(
+                self._env.read_script, self._env.clock, script
+            )
         self._runners[task.ID] = runner
         return runner
 
@@ -519,6 +526,7 @@ def _is_manager_status_stale(status: TaskStatus, manager_status: TaskStatus) -> 
     message_changed = (status.Err, status.Message) != (manager_status.Err, manager_status.Message)
     has_changed = message_changed or status.Readiness != manager_status.Readiness
     has_changed |= status.Replication != manager_status.Replication
+    has_changed |= status.Settings != manager_status.Settings
     return status.State is manager_status.State is TaskState.RUNNING and has_changed
 
 

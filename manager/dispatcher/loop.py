@@ -14,6 +14,7 @@ from manager.dispatcher.core.statuses import (
     limit_image,
     limit_readiness,
     limit_replication,
+    limit_settings,
 )
 from manager.loops.controller import run_controller
 from manager.orchestrator.claims.core.binding import record_status
@@ -179,7 +180,7 @@ def _build_status_change(
                 task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
             )
             status = limit_replication(limit_readiness(status, tx.schema), tx.schema)
-            status = limit_image(status, tx.schema)
+            status = limit_settings(limit_image(status, tx.schema), tx.schema)
             if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:
                 tasks.update(updated)
                 record_status(tx, task, updated)

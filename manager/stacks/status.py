@@ -26,6 +26,10 @@ from manager.stacks.steps.table import assess_deploy
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
+from manager.state.queries.database_settings import (
+    describe_unapplied_settings,
+    describe_unchecked_settings,
+)
 from manager.state.queries.previews import list_previews
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import (
@@ -105,12 +109,19 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
         raise NotFound(f"stack {stack} has no revision {number}")
     status = _describe(view, now_ns, stack, revision, counts)
     if revision is not None and revision.state is DeployState.DEPLOYED:
-        doubts = {s.spec.Name: describe_unproven(view, s) for s in list_services(view, stack)}
-        services = [replace(s, Unproven=doubts.get(s.Name, "")) for s in status.Services]
-        status = replace(status, Services=services)
+        status = replace(status, Services=[_add_doubts(view, s) for s in status.Services])
     if revision is not None:
         status = _mark_outages(view, status, revision, now_ns)
     return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
+
+
+def _add_doubts(view: View, status: StackServiceStatus) -> StackServiceStatus:
+    service = view.services.find(name=status.Name)
+    if service is None or service.is_removed:
+        return status
+    settings = describe_unapplied_settings(view, service)
+    settings = settings or describe_unchecked_settings(view, service)
+    return replace(status, Unproven=describe_unproven(view, service), Settings=settings or UNSET)
 
 
 def _mark_outages(

@@ -44,8 +44,8 @@ def to_api(task: StoredTask, view: View) -> Task:
         # Hide a one-off task's slot, or clients would mistake it for the slot's replica.
         Slot=0 if task.one_off else task.api_slot,
         NodeID=task.node_id,
-        Status=replace(status, Readiness=None, Image=None)
-        if status.Readiness or status.Image
+        Status=replace(status, Readiness=None, Image=None, Settings=None)
+        if status.Readiness or status.Image or status.Settings
         else status,
         DesiredState=task.desired_state,
         NetworksAttachments=[

@@ -31,13 +31,20 @@ ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
     AssignedTask: {"ReloadNumber": 2, "Owner": 1, "Confinement": 1},
     ClusterNetwork: {"Owner": 1},
-    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1, "Readiness": 1, "Replication": 1, "Image": 1},
+    TaskStatus: {
+        "Reload": 2,
+        "UnnamedVolumes": 1,
+        "Readiness": 1,
+        "Replication": 1,
+        "Image": 1,
+        "Settings": 1,
+    },
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
 Access control fields have version 1, since older nodes enforce no policy and safely ignore them.
 A node reports `UnnamedVolumes` only if a manager has asked for them. Older managers ignore
-`Readiness`, `Replication` and `Image`.
+`Readiness`, `Replication`, `Image` and `Settings`.
 """
 
 _PLUGIN_TYPE: Final = "Skep"

@@ -13,6 +13,7 @@ from manager.state.queries.node_status import Registration
 from skep.api.errors import NoSpaceLeft, SkepError
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.database_settings import SettingsReport
 from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
 from skep.api.types.replication import ReplicationStatus
 from skep.api.types.resources import ResourceObject
@@ -53,6 +54,7 @@ class Container:
     unnamed: list[str] = field(default_factory=list)
     error: str = ""
     replication: ReplicationStatus | None = None
+    settings: SettingsReport | None = None
     timer: asyncio.TimerHandle | None = None
 
     def to_status(self) -> TaskStatus:
@@ -64,6 +66,7 @@ class Container:
             Reload=self.reload,
             Err=self.error,
             Replication=self.replication,
+            Settings=self.settings,
             UnnamedVolumes=self.unnamed or None,
         )
 

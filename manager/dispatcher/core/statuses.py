@@ -37,6 +37,8 @@ _AGENT_STATES = frozenset(
 
 _MAX_ADDRESS_LENGTH = 64
 _MAX_IMAGE_BYTES = 8 << 10
+_MAX_SETTINGS = 20
+_MAX_SETTING_LENGTH = 64
 
 # Cached, because tasks that were assigned together have the same timestamp.
 _parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
@@ -120,6 +122,16 @@ def limit_image(status: TaskStatus, schema: int) -> TaskStatus:
         schema >= FIELDS[TaskStatus]["Image"] and len(json.encode(status.Image)) <= _MAX_IMAGE_BYTES
     )
     return status if is_storable else replace(status, Image=None)
+
+
+def limit_settings(status: TaskStatus, schema: int) -> TaskStatus:
+    """Bound and sanitize a report on settings. Drop it while some manager could not store it."""
+    if (report := status.Settings) is None:
+        return status
+    if schema < FIELDS[TaskStatus]["Settings"]:
+        return replace(status, Settings=None)
+    names = tuple(sanitize_line(name, _MAX_SETTING_LENGTH) for name in report.Names[:_MAX_SETTINGS])
+    return replace(status, Settings=replace(report, Names=names))
 
 
 def _filter_anonymous_volumes(task: Task, volumes: list[str]) -> list[str] | None:

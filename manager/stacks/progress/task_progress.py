@@ -37,6 +37,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.database_settings import get_settings_deadline_ns
 from manager.state.queries.node_status import is_up
 from manager.state.queries.replication import find_wait_to_stop, has_group
 from manager.state.queries.rollouts import active_rollout
@@ -97,8 +98,10 @@ def assess_tasks(
         )
     monitor_ends_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
     monitor_ends_ns.append(judge_probation(view, revision, service, now_ns).until_ns)
+    settings_deadline_ns = 0
     if revision.state is not DeployState.ROLLING_BACK:
         monitor_ends_ns += [get_report_deadline_ns(service, t) for t in started if not t.ended_ns]
+        monitor_ends_ns.append(settings_deadline_ns := get_settings_deadline_ns(view, service))
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     group_wait = _explain_group_wait(view, service, now_ns)
     started_count = len(started) + omitted_count
@@ -124,12 +127,18 @@ def assess_tasks(
     )
     if group_wait and state is not ServiceState.FAILED:
         message += f"; {group_wait}"
+    elif has_started and settings_deadline_ns > now_ns:
+        message += "; waits for its settings to apply"
     return replace(
         progress,
         state=state,
         message=sanitize_line(message),
         progress_ns=max(
-            [progress.progress_ns, *(time_ns + grace_ns for time_ns in progress_times_ns)]
+            [
+                progress.progress_ns,
+                settings_deadline_ns,
+                *(time_ns + grace_ns for time_ns in progress_times_ns),
+            ]
         ),
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
         errors=describe_errors(view, failures),

@@ -174,7 +174,14 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "only_task_id": 6,
     },
     Revision: {"stack_revision": 5},
-    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4, "Readiness": 5, "Replication": 5, "Image": 6},
+    TaskStatus: {
+        "Reload": 3,
+        "UnnamedVolumes": 4,
+        "Readiness": 5,
+        "Replication": 5,
+        "Image": 6,
+        "Settings": 6,
+    },
 }
 """The schema version that added each field, by Struct (stored objects and nested Structs)."""
 

@@ -393,12 +393,13 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
         "WatchStatus": classify("StartedAt EndsAt", Reason=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
-        "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, HealthOutput=OMITTED_LOGS),
+        "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, Settings=MESSAGE, HealthOutput=OMITTED_LOGS),
         "StackStatus": classify("Name"),
     },
     "skep.api.types.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
     "skep.api.types.image_settings": {
         "ImageSettings": classify("Entrypoint Cmd Volumes User ExposedPorts Architecture", Env=VARIABLES),
+        "SettingsReport": classify("Names"),
     },
     "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {

@@ -90,6 +90,12 @@ UNCLEANED_COPIES: Final = _gated(
     "warns of `uncleaned-copy`, and so exits with 1 under `--strict`",
     affects=no_object,
 )
+UNAPPLIED_SETTINGS: Final = _gated(
+    "`skep status`, while a setting of a declared database is not in effect",
+    "does not report it",
+    "warns of `unapplied-settings`, and so exits with 1 under `--strict`",
+    affects=no_object,
+)
 IMAGES_IN_RECIPES: Final = _gated(
     "the backup of a declared database whose image has its own entrypoint, or a command or "
     "variable that a dump cannot work with",

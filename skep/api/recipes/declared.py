@@ -37,6 +37,7 @@ IMAGE_OPTIONS_LABEL: Final = "internal.skep.image-options"
 """Marks the load of a service without a command. Its node adds the image's `list_load_options`."""
 
 _OFFICIAL_ENTRYPOINT: Final = "docker-entrypoint.sh"
+_OPTION: Final = re.compile(r"(?:--|-c)?\s*(\w[\w.-]*)=(.*)")
 _VALUE_FUNCTION: Final = r"""value() {
     eval "set -- \"\$$1\" \"\$$1_FILE\""
     if [ -n "$2" ]; then cat "$2"; else printf %s "$1"; fi
@@ -206,6 +207,15 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
     def build_query(self) -> str:
         """Return the query of a trial restore; "" if it may not reach the database."""
         return "" if self.explain_no_dump() else self.build_script(self.recipe.query)
+
+    def build_settings_check(self) -> str:
+        """Return the check of the server's settings; "" if none is declared, or within reach."""
+        matches = filter(None, map(_OPTION.fullmatch, self._container.Args))
+        options = [f"{match[1].lower().replace('-', '_')}={match[2]}" for match in matches]
+        is_needed = self.recipe.check_settings and (options or has_role_probe(self.labels))
+        if not is_needed or self.explain_no_dump():
+            return ""
+        return self.build_script("options=" + quote("\n".join(options)), self.recipe.check_settings)
 
     def _list_dump_checks(self) -> list[str]:
         mounts, log = self.list_mounts(), self._variables.get(self.recipe.log_variable)

@@ -474,6 +474,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
 
     For a job, DesiredTasks equals RunningTasks, so that an idle job does not look like an outage.
     Unproven says why a deployed service may be unreachable; it is empty when listing stacks.
+    Settings names the settings of a deployed database that are not in effect, or not checked.
     IsDown marks a service without a healthy task once the deploy has succeeded or paused.
     It is omitted when listing stacks, and below the defaults 0.5.0.
     Rollout is set while the deploy waits for the service's rollout.
@@ -488,6 +489,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     State: ServiceState | None = None
     Message: str = ""
     Unproven: str = ""
+    Settings: str | UnsetType = UNSET
     IsDown: bool | UnsetType = UNSET
     Rollout: RolloutProgress | UnsetType = UNSET
     HealthOutput: str | UnsetType = UNSET

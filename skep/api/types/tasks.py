@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from skep.api.types.cluster_networks import NetworkAttachment, NetworkAttachmentConfig, PortConfig
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.database_settings import SettingsReport
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import (
@@ -233,6 +234,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """The role of a running member of a replication group; a Skep extension."""
     Image: ImageSettings | None = None
     """The settings of a declared database's image. Only managers see them: the API omits them."""
+    Settings: SettingsReport | None = None
+    """The report on a declared database's settings. Only managers see it: the API omits it."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

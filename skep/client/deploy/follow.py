@@ -213,6 +213,7 @@ class _DeployWatch:
             for service in status.Services
             if service.Unproven
         ]
+        self.warnings += [f"Warning: {s.Settings}" for s in status.Services if s.Settings]
         self.warnings += [
             f"Warning: no task of {service.Name} is healthy: `skep status` shows the cause"
             for service in status.Services

@@ -30,6 +30,7 @@ from manager.monitoring.overview.core.cluster import (
     check_versions,
 )
 from manager.monitoring.overview.core.credentials import check_credentials
+from manager.monitoring.overview.core.database_settings import check_settings
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.machines import check_joins, check_removals, check_upgrade
 from manager.monitoring.overview.core.manager_disks import check_manager_disks
@@ -204,6 +205,7 @@ def _check_service(
         yield from check_ports(reporter, summaries, has_traffic_problem=has_problem)
     if has_errors:
         yield from summaries.compute("credentials", service, check_credentials)
+    yield from check_settings(view, service, now_ns)
     yield from check_socket(view, service)
     yield from check_maintenance(service)
     yield from check_update(view, service, now_ns)
