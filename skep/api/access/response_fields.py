@@ -397,9 +397,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackStatus": classify("Name"),
     },
     "skep.api.types.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
+    "skep.api.types.database_settings": {"SettingsReport": classify("Names")},
     "skep.api.types.image_settings": {
         "ImageSettings": classify("Entrypoint Cmd Volumes User ExposedPorts Architecture", Env=VARIABLES),
-        "SettingsReport": classify("Names"),
     },
     "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {
