@@ -101,6 +101,7 @@ class _VolumeBackup:
             IsDump=bool(step.Dump),
             SetID=step.SetID,
             SetVolumes=step.SetVolumes,
+            Architecture="" if step.Dump else step.Architecture,
         )
 
     async def warm_up(self) -> Snapshot:

@@ -16,6 +16,7 @@ from manager.data.operations.steps import StepFailed
 from manager.data.repositories.core.access import Repository, load_repository
 from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn, warn_of_failed_check
+from manager.orchestrator.claims.core.architectures import find_volume_architecture
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import GoodBackup
@@ -222,6 +223,7 @@ def _build_step(
         PreviewID=get_preview_id(run.view(), run.operation.owner),
         ClusterID=get_cluster(run.view().clusters).id,
         WriterID=get_writer_id(run.view()),
+        Architecture=find_volume_architecture(run.view(), volume, run.operation.owner, ()),
         Time=to_api_time(time_ns),
         SetID=run.id if is_set else "",
         SetVolumes=run.operation.volumes if is_set else [],

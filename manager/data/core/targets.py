@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.data.core.groups import list_tied_members
+from manager.orchestrator.claims.core.architectures import (
+    explain_other_architecture,
+    find_volume_architecture,
+)
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, list_slots
 from manager.orchestrator.claims.core.node_choice import (
     iter_nodes_with_capacity,
@@ -15,6 +19,7 @@ from manager.orchestrator.claims.core.node_choice import (
 )
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.objects.node import Node, node_volume_id
+from manager.state.objects.restore import RestoredVolume
 from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import assume_registered, is_up
 from manager.state.queries.scopes import find_stack_scope
@@ -31,6 +36,7 @@ class Demand(Struct, frozen=True, kw_only=True):
     slots:      the replicas that mount them.
     loaders:    the services whose one-off tasks load their dumps.
     arrivals:   the replicas that other groups of the same request bring, by the node's id.
+    architectures:  by volume, that of the data which replaces its present files; "" if portable.
     """
 
     volumes: list[str]
@@ -39,6 +45,19 @@ class Demand(Struct, frozen=True, kw_only=True):
     slots: list[VolumeConsumer]
     loaders: list[VolumeConsumer] = field(default_factory=list)
     arrivals: Mapping[str, Sequence[VolumeConsumer]] = field(default_factory=dict)
+    architectures: Mapping[str, str] = field(default_factory=dict)
+
+
+def map_architectures(volumes: Iterable[RestoredVolume]) -> dict[str, str]:
+    """Return the architectures that the sources of a restore are known to have, for a `Demand`."""
+    return {
+        volume.name: volume.snapshot.Architecture if volume.snapshot else ""
+        for volume in volumes
+        # A kept copy is restored on the node that has written it.
+        if volume.load
+        or (volume.copy and not volume.standby)
+        or (volume.snapshot and (volume.snapshot.IsDump or volume.snapshot.Architecture))
+    }
 
 
 def choose_node(state: State, demand: Demand, nodes: Sequence[Node]) -> Node:
@@ -75,12 +94,23 @@ def choose_node(state: State, demand: Demand, nodes: Sequence[Node]) -> Node:
             _explain_unusable(state, demand, node)
             or _explain_name_conflict(state, demand, node)
             or _explain_constraints(suitable_ids, node)
+            or explain_architectures(state, demand, node)
             or _explain_no_room(state, demand, node)
         )
         if not reason:
             return node
         reasons.append(reason)
     raise Conflict("; ".join(reasons[:3]) or "the swarm has no other node")
+
+
+def explain_architectures(state: State, demand: Demand, node: Node) -> str:
+    """Return why a node cannot read a database's files among the volumes; "" if it can."""
+    for name in demand.volumes:
+        if (needed := demand.architectures.get(name)) is None:
+            needed = find_volume_architecture(state, name, demand.owner, demand.slots)
+        if reason := explain_other_architecture(state, name, needed, node):
+            return reason
+    return ""
 
 
 def _explain_unusable(state: State, demand: Demand, node: Node) -> str:

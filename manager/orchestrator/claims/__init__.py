@@ -10,6 +10,7 @@
     core/findings.py     reports second writers that already run
     core/first_starts.py records whether a new database has completed its initialization
     core/image_volumes.py  drops the claim on an image's volume that no task has run well with
+    core/architectures.py  keeps a declared database's files on one processor architecture
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.architectures import explain_other_architecture
 from manager.orchestrator.claims.core.binding import has_container, store_claim
 from manager.orchestrator.claims.core.consumers import (
     State,
@@ -119,6 +120,8 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
         moved |= {claim.id: claim for claim in member.claims}
     warnings = [warning for claim in moved.values() for warning in _stop_claim_tasks(tx, claim)]
     for claim in moved.values():
+        if reason := explain_other_architecture(tx, claim.name, claim.architecture, node):
+            warnings.append(f"{reason}, so do not start it on copied files")
         tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
     return warnings
 

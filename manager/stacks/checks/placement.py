@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import VolumeConsumer, build_consumer
 from manager.orchestrator.claims.core.groups import (
+    describe_architecture,
     explain_stale_data,
     list_free_nodes,
     list_homes,
@@ -97,9 +98,10 @@ def _explain_missing_nodes(tx: Transaction, slot: VolumeConsumer) -> str:
     names = " and ".join(sorted(get_node_name(tx, node_id) for node_id in node_ids))
     return (
         f"failover needs {count} nodes, one for each member, so that a majority survives the loss "
-        f"of any node; but {f'only {names}' if names else 'no node'} can run a member. A node must "
-        "be ready and active, run Skep 0.5.0 or later, and meet the service's constraints and "
-        "scope: add or activate nodes, or deploy without failover"
+        f"of any node; but {f'only {names}' if names else 'no node'} can run a member"
+        f"{describe_architecture(tx, slot)}. A node must be ready and active, run Skep 0.5.0 or "
+        "later, and meet the service's constraints and scope: "
+        "add or activate nodes, or deploy without failover"
     )
 
 

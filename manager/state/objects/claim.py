@@ -60,6 +60,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     restores:  the last restore of each volume, which a recovery must not undo.
     last_role:   the slot's role when its replication group last had a primary; None if no member.
     generation:  the time at which a replication group last ended on `source`; 0 if none has.
+    architecture:  of the node on which a declared database last ran on the data; else "".
     only_task_id:  for a volume of an image, the only task that has run well with it; "" while none
                    has, and None once several have.
 
@@ -80,6 +81,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     last_role: MemberRole | None = None
     generation: int = 0
     data_copy: DataCopy | None = None
+    architecture: str = ""
     only_task_id: str | None = None
 
     @property

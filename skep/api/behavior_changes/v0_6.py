@@ -96,6 +96,13 @@ UNAPPLIED_SETTINGS: Final = _gated(
     "warns of `unapplied-settings`, and so exits with 1 under `--strict`",
     affects=no_object,
 )
+DATA_ARCHITECTURES: Final = _gated(
+    "a new member, a move, or a restore of files of a declared database, on a node with another "
+    "processor architecture",
+    "is allowed",
+    "is avoided or refused, except for Redis and SQLite",
+    affects=services(predicates.has_database_recipe),
+)
 IMAGES_IN_RECIPES: Final = _gated(
     "the backup of a declared database whose image has its own entrypoint, or a command or "
     "variable that a dump cannot work with",

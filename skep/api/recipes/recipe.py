@@ -30,6 +30,7 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     path_options, port_options, path_variable:  the settings that change them.
     log_variable:    names a second folder with the database's files.
     own_files:       the names in the data's folder that a dump stands for.
+    has_portable_files:  every processor architecture reads its files correctly.
     stops_for:       matches the arguments and variables with which the dump cannot work.
     needs_login:     as `stops_for`, unless the service has `login_variable`.
     passwords:       the variables whose values the server must accept.
@@ -57,6 +58,7 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     path_variable: str = ""
     log_variable: str = ""
     own_files: tuple[str, ...] = ()
+    has_portable_files: bool = False
     stops_for: str = ""
     needs_login: str = ""
     login_variable: str = ""

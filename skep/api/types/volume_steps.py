@@ -325,6 +325,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     EntryCount:  the number of names of any type, such as folders and links; 0 for a dump.
     SetID:       shared by the snapshots that one backup has taken of the volumes `SetVolumes`.
                  Both are empty for a volume that was backed up alone.
+    Architecture:  the only processor architecture that can read its files; "" if none is known.
     Warnings:    what restic could not keep; only in the result of `BackUpVolume`.
     """
 
@@ -342,6 +343,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     EntryCount: int = 0
     SetID: str = ""
     SetVolumes: list[str] = field(default_factory=list)
+    Architecture: str = ""
     Warnings: list[str] = field(default_factory=list)
 
     @property
@@ -369,6 +371,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     ScopeID: str = ""
     PreviewID: str = ""
     WriterID: str = ""
+    Architecture: str = ""
     ContainerID: str = ""
     Dump: str = ""
     Before: str = ""

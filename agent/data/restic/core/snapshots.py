@@ -35,6 +35,7 @@ _FILES: Final = "skep.files"
 _ENTRIES: Final = "skep.entries"
 _SET: Final = "skep.set"
 _MEMBERS: Final = "skep.members"
+_ARCHITECTURE: Final = "skep.architecture"
 _VOLUME_NAME: Final = re.compile(r"[a-zA-Z0-9][\w.-]{0,254}", re.ASCII)
 _COUNT: Final = re.compile(r"[0-9]{1,18}")
 
@@ -76,7 +77,8 @@ def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     content = "warm-up" if step.IsWarmUp else "dump" if step.Dump else "files"
     members = {_SET: step.SetID, _MEMBERS: " ".join(step.SetVolumes)}
     owners = {_OWNER: step.Owner, _SCOPE: step.ScopeID, _PREVIEW: step.PreviewID}
-    return _build_spec(step, members | owners | {_CONTENT: content, _BACKUP: token})
+    data = {_CONTENT: content, _ARCHITECTURE: "" if step.Dump else step.Architecture}
+    return _build_spec(step, members | owners | data | {_BACKUP: token})
 
 
 def build_receipt_spec(
@@ -152,4 +154,5 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         EntryCount=int(entries),
         SetID=entry.get_tag(_SET),
         SetVolumes=members,
+        Architecture=entry.get_tag(_ARCHITECTURE),
     )

@@ -24,6 +24,7 @@ from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.recovery import GroupRequest, choose_backup
 from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot
 from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.architectures import select_member_nodes
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import (
     MemberData,
@@ -136,15 +137,19 @@ def _place(
 ) -> list[MemberChange]:
     """Give each lost member a node of its own. `target` is also meant for the other volumes."""
     changes, taken_ids = [], {member.node_id for member in members}
+    # Without a survivor, the group starts from a dump, which any architecture can load.
+    homes = [claim for member in members if member not in lost for claim in member.claims]
+    others = [n for n in state.nodes if n.id not in taken_ids and has_engine_0_5(n) and is_up(n)]
+    fitting = select_member_nodes(state, members[0].consumer.spec, homes, others)
+    taken_ids |= {node.id for node in others if node not in fitting}
+    need = "Skep 0.5.0 or later" if fitting == others else "the architecture of the other members"
     for member in lost:
         free = [n for n in state.nodes if n.id not in taken_ids and has_engine_0_5(n)]
         named = [node for node in free if target and node.id == target.id]
         try:
             node = choose_home(state, member, named or free)
         except Conflict as error:
-            reason = (
-                error.message if free else "each member needs its own, with Skep 0.5.0 or later"
-            )
+            reason = error.message if free else f"each member needs its own, with {need}"
             raise Conflict(
                 f"no node is free for {member.name}: {reason}. {outcome}: bring "
                 f"{get_hostname(state, member.claims[0])} back, or add a node with `skep node add` "

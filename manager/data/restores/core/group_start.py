@@ -12,10 +12,11 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup
-from manager.data.core.targets import Demand, choose_node
+from manager.data.core.targets import Demand, choose_node, map_architectures
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.start import start_restore
 from manager.data.restores.core.volumes import check_no_other_users, define_volume
+from manager.orchestrator.claims.core.architectures import explain_other_architecture
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import MemberData
 from manager.orchestrator.claims.core.mounts import DataKind
@@ -61,6 +62,7 @@ def choose_home(state: State, member: MemberData, nodes: Sequence[Node]) -> Node
         owner=member.consumer.stack,
         source_id=member.node_id,
         slots=[member.consumer],
+        architectures=dict.fromkeys(member.volumes, ""),  # its new data is checked at the start
     )
     return choose_node(state, demand, nodes)
 
@@ -99,6 +101,9 @@ def start_group_restore(
     volumes = [volume for change in changes for volume in _define_volumes(tx, change)]
     restore = replace(restore, volumes=volumes, group=group)
     target = (seed or changes[0]).node
+    for name, architecture in map_architectures(volumes).items():
+        if reason := explain_other_architecture(tx, name, architecture, target):
+            raise Conflict(reason)
     return start_restore(tx, operation_id, restore, to_data_group(members), target)
 
 

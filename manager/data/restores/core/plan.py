@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation
-from manager.data.core.targets import Demand, choose_node
+from manager.data.core.targets import Demand, choose_node, map_architectures
 from manager.data.operations.core.machine import find_conflict
 from manager.data.restores.core.doubts import check_doubts
 from manager.data.restores.core.group_restore import (
@@ -206,6 +206,7 @@ def _choose_target(
         source_id=group.node_id,
         slots=group.slots,
         loaders=list_loaders(state, volumes),
+        architectures=map_architectures(volumes),
     )
     try:
         return choose_node(state, demand, [*state.nodes] if node is None else [node])

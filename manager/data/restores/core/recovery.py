@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved_copies
 from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
-from manager.data.core.targets import Demand, choose_node
+from manager.data.core.targets import Demand, choose_node, map_architectures
 from manager.data.restores.core.doubts import explain_refusal, list_standby_doubts
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.order import find_taken_ns
@@ -160,6 +160,7 @@ def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str
         source_id=group.node_id,
         slots=group.slots,
         loaders=list_loaders(tx, volumes),
+        architectures=map_architectures(volumes),
         arrivals=request.arrivals,
     )
     target = _find_copy_node(tx, copies, request.target) if copies else request.target

@@ -122,6 +122,8 @@ def define_volume(
             stored,
             snapshot=replace(stored.snapshot, ScopeID="", PreviewID="", SetID="", SetVolumes=[]),
         )
+    if state.schema < FIELDS[Snapshot]["Architecture"]:
+        stored = replace(stored, snapshot=replace(stored.snapshot, Architecture=""))
     return replace(volume, repository=stored.repository, snapshot=stored.snapshot, load=load)
 
 

@@ -106,7 +106,11 @@ def choose_copy_node(state: State, plan: StandbyPlan, nodes: Sequence[Node]) -> 
     if others and not capable:
         raise Conflict(f"{others[0].display_name} has no engine of release 0.5.0 or newer")
     demand = Demand(
-        volumes=plan.names, owner=plan.owner, source_id=group.node_id, slots=group.slots
+        volumes=plan.names,
+        owner=plan.owner,
+        source_id=group.node_id,
+        slots=group.slots,
+        architectures={volume.name: "" for volume in plan.volumes if volume.is_dump},
     )
     permitted = [node for node in capable if _may_hold(state, plan.volumes, node)]
     if capable and not permitted:

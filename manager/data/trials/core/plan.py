@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import find_group
 from manager.data.core.locations import DataLocation
+from manager.data.core.targets import Demand, explain_architectures, map_architectures
 from manager.data.repositories.core.access import load_repository
+from manager.data.restores.core.progress import get_restore
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.volumes import define_volume
 from manager.data.status.core.proof_inputs import compute_inputs_digest
@@ -162,11 +164,20 @@ def _choose_node(state: State, trial: VolumeOperation, home_id: str, avoided_id:
     needs_home = any(load_repository(state, name).is_folder for name in trial.repositories) or any(
         mount.kind is DataKind.BIND for consumer in consumers for mount in consumer.mounts
     )
+    volumes = get_restore(trial).volumes
+    demand = Demand(
+        volumes=[volume.name for volume in volumes],
+        owner=trial.owner,
+        source_id=home_id,
+        slots=[*consumers],
+        architectures=map_architectures(volumes),
+    )
     nodes = [
         node
         for node in list_suitable_nodes(state, consumers)
         if is_schedulable(node) and (node.id == home_id or not needs_home)
-        if scope is None or may_run_on(scope, node)
+        if (scope is None or may_run_on(scope, node))
+        and not explain_architectures(state, demand, node)
     ]
     if not nodes:
         needed = get_node_name(state, home_id) if needs_home else "a node that suits the service"

@@ -26,6 +26,7 @@ from itertools import chain
 
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.architectures import record_architecture
 from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeConsumer,
@@ -52,7 +53,6 @@ from manager.orchestrator.claims.core.groups import (
     is_successor,
     list_ending_claims,
     list_free_nodes,
-    list_homes,
     needs_own_node,
     record_member,
     record_primary,
@@ -85,6 +85,7 @@ from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import find_hold
 from skep.api.anonymous_volumes import is_anonymous_volume_name
+from skep.api.databases import declares_database
 from skep.api.errors import SkepError
 from skep.api.labels.replication import has_role_probe
 from skep.api.types.claims import (
@@ -240,6 +241,9 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     if not has_container(old):
         _bind_volumes(tx, task)
     record_run(tx, old, task)
+    is_writing = has_container(task) and declares_database(task.service_labels)
+    if is_writing and task.one_off is None and (consumer := get_task_consumer(tx, task)):
+        record_architecture(tx, consumer, task.node_id)
 
 
 def _bind_volumes(tx: Transaction, task: Task) -> None:
@@ -288,9 +292,10 @@ def store_claim(tx: Transaction, claim: Claim) -> Claim:
 
 def _choose_initial_node(tx: Transaction, consumer: VolumeConsumer, proposed_id: str) -> str:
     """Return the node for a slot's new data; "" if a group has no free node for the member."""
-    if needs_own_node(consumer.spec) and proposed_id in list_homes(tx, consumer):
+    if needs_own_node(consumer.spec):
         free_ids = sorted(node.id for node in list_free_nodes(tx, consumer))
-        return min(free_ids, key=lambda node_id: tx.tasks.count(node=node_id), default="")
+        if proposed_id not in free_ids:
+            return min(free_ids, key=lambda node_id: tx.tasks.count(node=node_id), default="")
     if consumer.has_auto_claims and not has_auto_claims(tx, consumer.stack):
         # No deploy has adopted the data of this declared database.
         return _find_last_node(tx, consumer) or proposed_id

@@ -18,10 +18,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.architectures import get_architecture, select_member_nodes
 from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeConsumer,
     list_consumer_claims,
+    list_group_claims,
     list_slots,
 )
 from manager.orchestrator.claims.core.labels import is_single_server
@@ -86,14 +88,25 @@ def needs_own_node(spec: ServiceSpec) -> bool:
 
 def list_homes(state: State, consumer: VolumeConsumer) -> set[str]:
     """Return the ids of the nodes that have the data of any of a service's slots."""
-    slots = list_slots(state, consumer)
-    return {claim.node_id for slot in slots for claim in list_consumer_claims(state, slot)}
+    return {claim.node_id for claim in list_group_claims(state, [consumer])}
 
 
 def list_free_nodes(state: State, consumer: VolumeConsumer) -> list[Node]:
     """Return the nodes for a new member. A home stays taken while its member has no task."""
     homes = list_homes(state, consumer)
-    return [node for node in list_suitable_nodes(state, [consumer]) if node.id not in homes]
+    nodes = [node for node in list_suitable_nodes(state, [consumer]) if node.id not in homes]
+    return select_member_nodes(state, consumer.spec, list_group_claims(state, [consumer]), nodes)
+
+
+def describe_architecture(state: State, consumer: VolumeConsumer) -> str:
+    """Return the rule on a group's architecture for a message, if it excludes a suitable node."""
+    homes, free = list_homes(state, consumer), list_free_nodes(state, consumer)
+    excluded = [
+        f"{node.display_name} is {get_architecture(node)}"
+        for node in list_suitable_nodes(state, [consumer])
+        if node.id not in homes and node not in free
+    ]
+    return f" (all members need one processor architecture, but {excluded[0]})" if excluded else ""
 
 
 def list_ending_claims(state: State, consumer: VolumeConsumer) -> list[Claim]:

@@ -24,6 +24,7 @@ from manager.orchestrator.claims.core.consumers import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.groups import (
+    describe_architecture,
     explain_stale_data,
     list_free_nodes,
     needs_own_node,
@@ -288,7 +289,11 @@ def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Cl
     if claims:
         return explain_split(state, claims)
     if needs_own_node(consumer.spec):
-        return "waits for a suitable node that has no other member's data: add or activate a node"
+        rule = describe_architecture(state, consumer)
+        return (
+            f"waits for a suitable node that has no other member's data{rule}: "
+            "add or activate a node"
+        )
     group = list_colocation_group(state, consumer)
     return explain_no_common_node(group, "meets all their constraints")
 
