@@ -173,10 +173,8 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
 
     def _build_dump(self, script: str) -> str:
         checks = self._list_dump_checks() if self.recipe.servers else []
-        comment = f"comment={quote(self.recipe.comment)}"
-        return self.build_script(
-            comment, _DUMP_FUNCTIONS, inventory.DUMP_FUNCTIONS, *checks, script
-        )
+        shared = _build_shared_part(self.recipe)
+        return self.build_script(shared, _DUMP_FUNCTIONS, inventory.DUMP_FUNCTIONS, *checks, script)
 
     def build_load(self) -> str:
         """Return the load command, whose arguments are those of the service or of its image."""
@@ -193,8 +191,7 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
         keep_options = "shift" if has_server else ""
         return plain.build_script(
             keep_options if _are_server_arguments(self.recipe, arguments) else "set --",
-            f"comment={quote(self.recipe.comment)}",
-            f"list_inventory() {{\n{self.recipe.inventory or ':'}\n}}",
+            _build_shared_part(self.recipe),
             inventory.BEFORE_LOAD,
             script,
             inventory.AFTER_LOAD,
@@ -298,6 +295,12 @@ def list_load_options(recipe: Recipe, image: ImageSettings) -> list[str]:
         for previous, option in zip(["", *options], options, strict=False)
         if {previous, option.partition("=")[0]}.isdisjoint(recipe.port_options)
     ]
+
+
+def _build_shared_part(recipe: Recipe) -> str:
+    """Return the definitions that a recipe's dumps and loads have in common."""
+    function = f"list_inventory() {{\n{recipe.inventory or ':'}\n}}"
+    return "\n".join([f"comment={quote(recipe.comment)}", recipe.backup_setup, function])
 
 
 def _starts_server(recipe: Recipe, config: EffectiveConfig) -> bool:

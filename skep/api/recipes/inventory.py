@@ -20,6 +20,7 @@ In a load, whose standard input is a file:
     $dump_bytes             the size of the dump without its inventory
     take_inventory          runs the recipe's `inventory`; call it while the server runs
     differ TEXT, warn TEXT  add a difference, or a warning; call them outside of subshells
+    give_up TEXT            as `differ`, but ends the load at once if it must fail
 The comparison follows the recipe's script, which therefore must not `exit 0`.
 """
 
@@ -48,6 +49,10 @@ write_inventory() {{
 BEFORE_LOAD: Final = rf"""recorded= loaded= differences= warnings=
 differ() {{ differences=$(printf '%s\n' ${{differences:+"$differences"}} "$1"); }}
 warn() {{ warnings=$(printf '%s\n' ${{warnings:+"$warnings"}} "{WARNING_PREFIX}$1"); }}
+give_up() {{
+    [ -n "${PERMITS_DIFFERENCES}" ] || {{ printf '%s\n' "{DIFFERENCE}$1" >&2; exit 1; }}
+    differ "$1"
+}}
 take_inventory() {{ [ -n "$recorded" ] || return 0; loaded=$(set -e; list_inventory </dev/null); }}
 read_end() {{ tail -c "$1" /proc/self/fd/0 | tr -d '\0'; }}
 dump_bytes=$(stat -Lc %s /proc/self/fd/0)
@@ -57,8 +62,7 @@ if [ -n "$size" ]; then
     recorded=$(read_end $size | LC_ALL=C sed "\$d; s/^$comment //")
     dump_bytes=$((dump_bytes - size - 1))
 elif head -c 64 /proc/self/fd/0 | grep -q '{_HEADER}'; then
-    echo '{DIFFERENCE}the dump is truncated' >&2
-    [ -n "${PERMITS_DIFFERENCES}" ] || exit 1
+    give_up 'the dump is truncated'
 fi"""
 
 _COMPARE: Final = r"""
@@ -67,14 +71,15 @@ function is_older(found, wanted,  a, b, n, i) {
     for (i = 1; i <= n; i++) if (a[i] + 0 != b[i] + 0) return a[i] + 0 < b[i] + 0
     return 0
 }
+function report(text) { if (!reported[$1]++) print $1 ": " text }
 $0 == "-" { is_recorded = 1; next }
 !is_recorded { lines[$0]; values[$1] = $2; next }
 $0 == "" || /^[+]/ || $0 in lines { next }
-!($1 in values) { print $1 ": missing"; next }
+!($1 in values) { report("missing"); next }
 $2 == "" || values[$1] == "*" { next }
-$2 ~ /^#/ { print $1 ": changed"; next }
-$2 !~ /^>=/ { print $1 ": " values[$1] ", but the dump has " $2; next }
-is_older(values[$1], substr($2, 3)) { print $1 ": " values[$1] ", but the dump has " substr($2, 3) }
+$2 ~ /^#/ { report("changed"); next }
+$2 !~ /^>=/ { report(values[$1] ", but the dump has " $2); next }
+is_older(values[$1], substr($2, 3)) { report(values[$1] ", but the dump has " substr($2, 3)) }
 """
 
 # The managers keep only the last lines, so these follow the server's own output.
@@ -82,7 +87,7 @@ AFTER_LOAD: Final = rf"""verdict='{NOT_COMPARED}the dump has no inventory'
 if [ -n "$recorded" ] && command -v awk >/dev/null; then
     found=$(printf '%s\n' "$loaded" - "$recorded" | tr '\r' ' ' | LC_ALL=C awk -F '\t' '{_COMPARE}')
     [ -z "$found" ] || differ "$found"
-    count=$(printf '%s\n' "$recorded" | LC_ALL=C grep -c '^[^+]') || true
+    count=$(printf '%s\n' "$recorded" | LC_ALL=C awk -F '\t' '/^[^+]/ && !seen[$1]++' | wc -l)
     verdict="{COMPARED}all $count items of the dump's inventory match"
 elif [ -n "$recorded" ]; then
     verdict='{NOT_COMPARED}the image lacks awk'

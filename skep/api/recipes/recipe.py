@@ -39,11 +39,12 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     no_login_for:    matches the arguments with which `set_passwords` may not reach the server.
     start:           precedes the image's entrypoint, and may change its arguments.
     set_passwords:   exits with 0 once the server accepts the passwords. It may only log in.
-    comment:         begins a line that the dump's readers ignore, such as `#`.
-    inventory:       prints the loaded server's inventory, for `take_inventory`.
     check_settings:  prints `setting NAME` for each declared setting that is not in effect, and
                      exits with TRY_AGAIN if the server is yet to apply it. `$options` has a line
                      `NAME=VALUE` for each option of the command.
+    comment:         begins a line that the dump's readers ignore, such as `#`.
+    backup_setup:    follows `setup` in all dumps and loads.
+    inventory:       the body of `list_inventory`, which prints a server's inventory.
     load:            gets the server's options as arguments, and sees no init scripts.
     copy_dump:       a dump for another stack, without passwords.
     copy_load:       loads another stack's dump after the init scripts, and keeps their accounts.
@@ -71,6 +72,7 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     start: str = ""
     set_passwords: str = ""
     comment: str = "--"
+    backup_setup: str = ""
     inventory: str = ""
     check_settings: str = ""
     dump: str

@@ -78,7 +78,8 @@ def _describe_postgres(major):
     programs = [find_program(POSTGRES_PARTS[major], name) for name in _POSTGRES_PROGRAMS.split()]
     prefix, home = programs[0].parents[1], "/var/lib/postgresql"
     share, extensions = prefix / "share", _POSTGRES_EXTENSIONS.split()
-    files = [prefix / f"lib/{n}.so" for n in (*extensions, "dict_snowball", "libpqwalreceiver")]
+    modules = (*extensions, "dict_snowball", "libpqwalreceiver", "utf8_and_iso8859_1")
+    files = [prefix / f"lib/{name}.so" for name in modules]
     files += [path for name in extensions for path in share.glob(f"extension/{name}[-.]*")]
     files += [path for path in share.iterdir() if path.is_file()]
     files += [share / name for name in ("timezonesets", "tsearch_data")]
