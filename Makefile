@@ -249,8 +249,8 @@ bench-operations: test-environment ## measure the client, remote tasks, stack pl
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
-bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, and a backup beside plain restic
-	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup; do \
+bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, a backup beside plain restic, and a major upgrade
+	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup volumes.major_upgrade; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 

@@ -106,6 +106,7 @@ nav:
       - Keep data:
           - guides/database.md
           - guides/database-failover.md
+          - guides/upgrade-a-database.md
           - guides/back-up-data.md
           - guides/move-data.md
           - guides/disaster-recovery.md
@@ -182,6 +183,7 @@ nav:
           - reference/cluster-volumes.md
           - reference/backups.md
           - reference/backup-recipes.md
+          - reference/major-upgrades.md
           - reference/trials.md
           - reference/restore.md
       - Images:

@@ -10,6 +10,7 @@
     cluster/      the whole cluster in a repository, and its state after a restore
     repositories/ the restic repositories that secrets describe
     restores/     `skep volume backups` and `restore`, and `skep node recover`
+    major_upgrades/ a new major version of PostgreSQL, as a restore of its own dump
     trials/       `skep volume trial`, and the schedule of trial restores
     snapshots/    `skep volume hand-over` and `forget`
     core/         finds a volume's node, its kept copies, and the volumes that must stay with it

@@ -74,6 +74,7 @@ class StackRules:
     stops_other_builds = _by_defaults(v0_6.PROMOTED_BUILD_SETTINGS)
     stops_other_projects = _by_defaults(v0_6.FOREIGN_PROJECTS)
     counts_unchanged_commits = _by_defaults(v0_6.UNCHANGED_COMMITS)
+    upgrades_databases = _by_defaults(v0_6.MAJOR_VERSIONS)
     refuses_plans_during_deploys = _by_defaults_or_level(v0_4.PLANS_DURING_DEPLOYS)
 
     # Steps

@@ -23,6 +23,7 @@ from manager.stacks.progress.ports import describe_unproven
 from manager.stacks.progress.requests import assess_requests
 from manager.stacks.rules import read_revision_rules
 from manager.stacks.steps.table import assess_deploy
+from manager.stacks.steps.upgrades import find_upgrade
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
@@ -185,6 +186,7 @@ def _describe(
         _describe_service(view, s, by_id.get(s.id), counts, now_ns) for s in services.values()
     ]
     if revision is not None:
+        described = [_with_notes(view, revision, service) for service in described]
         described += [
             _describe_new_service(revision, p)
             for p in progress
@@ -220,6 +222,13 @@ def _describe_service(
         Message=message,
         Rollout=describe_progress(view, service, rollout, now_ns) if rollout else UNSET,
     )
+
+
+def _with_notes(
+    view: View, revision: StackRevision, service: StackServiceStatus
+) -> StackServiceStatus:
+    upgrade = find_upgrade(view, revision, service.Name)
+    return replace(service, Notes=upgrade.notes) if upgrade else service
 
 
 def _describe_new_service(revision: StackRevision, progress: ServiceProgress) -> StackServiceStatus:

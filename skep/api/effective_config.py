@@ -19,7 +19,9 @@ from skep.api.types.containers import ContainerConfig, HealthConfig
 from skep.api.types.image_settings import ImageSettings
 
 _PUBLIC_VARIABLES: Final = frozenset(
-    name for recipe in RECIPES.values() for name in (recipe.path_variable, recipe.log_variable)
+    name
+    for recipe in RECIPES.values()
+    for name in (recipe.path_variable, recipe.log_variable, recipe.version_variable)
 )
 _PLACEHOLDER: Final = "-"
 

@@ -58,7 +58,7 @@ class DataDirectory:
             if version and version != major:
                 raise Refusal(
                     f"{folder} has data of PostgreSQL {version}, but this image has {major}. "
-                    "Go back to the former image, and upgrade as a single server"
+                    "Go back to the former image. `skep deploy` upgrades a group that runs"
                 )
             if version and folder != self.path:
                 raise Refusal(f"the data is in {folder}, but PGDATA is {self.path}: correct PGDATA")

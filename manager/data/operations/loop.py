@@ -19,7 +19,6 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Unavailable
-from skep.api.types.volume_operations import VolumeOperationKind
 from skep.api.types.volume_steps import StepEvent
 from skep.process.clock import Clock
 
@@ -36,7 +35,7 @@ class OperationLoop:
         store: ReplicatedStore,
         clock: Clock,
         open_stream: OpenStream,
-        drivers: Mapping[VolumeOperationKind, Driver],
+        drivers: Mapping[str, Driver],
     ) -> None:
         self._store = store
         self._clock = clock
@@ -86,7 +85,7 @@ class OperationLoop:
     async def _run_to_end(self, run: OperationRun) -> None:
         while operation := self._find_work(run.id):
             try:
-                await Runner(run, self._drivers[operation.kind]).run()
+                await Runner(run, self._drivers[operation.procedure]).run()
             except Unavailable:
                 await self._clock.sleep(_RETRY_S)
             except Exception:

@@ -13,6 +13,7 @@ from manager.data.operations.steps import StepLacksSpace
 from manager.data.operations.task_output import read_last_lines
 from manager.data.restores.core.comparison import (
     explain_differences,
+    explain_no_comparison,
     list_load_notes,
     permits_differences,
 )
@@ -65,7 +66,7 @@ async def load_dump(
     Errors:  Conflict, Unavailable.
     """
     load = _get_load(run.operation, index)
-    service = _require_service(run.view(), load)
+    service = _require_service(run.view(), run.operation, load)
     targets = map_loaded_targets(service, get_restore(run.operation).volumes, load)
     if not load.task_id:
         for n, target in targets.items():
@@ -82,14 +83,17 @@ async def load_dump(
     lines = await read_last_lines(run, task)
     if task is None or task.status.State is not TaskState.COMPLETE:
         await run.keep_output(lines)
+        is_backup = not (run.operation.origin or run.operation.upgrade)
         if differences := explain_differences(lines):
-            is_restore = run.operation.kind is VolumeOperationKind.RESTORE
+            is_restore = is_backup and run.operation.kind is VolumeOperationKind.RESTORE
             raise Conflict(differences + (_OVERRIDE if is_restore else ""))
         is_stopped = task is None or task.desired_state > TaskState.COMPLETE
         outcome = "was interrupted" if is_stopped else "has failed"
-        is_backup = run.operation.kind is not VolumeOperationKind.COPY
         remedy = _REMEDY if is_backup and not is_stopped and has_recipe_load(service, load) else ""
-        raise Conflict(f"the command of {BACKUP_LOAD} {outcome}: {_explain_failure(task)}{remedy}")
+        subject = "the load" if run.operation.upgrade else f"the command of {BACKUP_LOAD}"
+        raise Conflict(f"{subject} {outcome}: {_explain_failure(task)}{remedy}")
+    if run.operation.upgrade and (reason := explain_no_comparison(lines)):
+        raise Conflict(f"the loaded data was not compared with the old server's: {reason}")
     for note in list_load_notes(get_restore(run.operation).volumes[min(targets)].name, lines):
         await run.add_note(note)
     paths = list_other_paths(service, [*targets.values()])
@@ -109,11 +113,11 @@ def _get_load(operation: VolumeOperation, index: int) -> DumpLoad:
     return load
 
 
-def _require_service(state: State, load: DumpLoad) -> Service:
+def _require_service(state: State, operation: VolumeOperation, load: DumpLoad) -> Service:
     service = state.services.get(load.service_id)
     if service is None or service.is_removed or service.spec.TaskTemplate.ContainerSpec is None:
         raise Conflict("the service that should load the dump was removed")
-    return service
+    return operation.upgrade.new if operation.upgrade else service
 
 
 def _create_task(
@@ -124,7 +128,7 @@ def _create_task(
     tx: Transaction,
     operation: VolumeOperation,
 ) -> VolumeOperation:
-    service = _require_service(tx, load)
+    service = _require_service(tx, operation, load)
     task = build_load_task(
         service,
         load,

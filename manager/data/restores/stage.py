@@ -46,7 +46,7 @@ async def _stage(run: OperationRun, index: int, adapt: AdaptTask) -> None:
         return
     # The task may mount only the volumes of its own scope.
     owner = get_owner(run.view().services.get(volume.load.service_id))
-    if not (volume.load.task_id or volume.standby):
+    if volume.snapshot and not volume.load.task_id:
         await _fetch(run, index, dump_index, owner)
     dump_volume = volume.standby.name if volume.standby else build_staging_name(run.id, dump_index)
     await load_dump(run, index, dump_volume, owner, adapt)

@@ -18,7 +18,7 @@ class ServiceProgress(Struct, frozen=True):
     wake_ns:      when its state may change without any change in the store; 0 for never.
     errors:       the newest errors of its tasks.
     was_ready:    it only holds back the deploy's end, and its tasks are not assessed again.
-    is_copying:   it shows a data copy.
+    is_copying:   it shows a data copy or a major upgrade.
     """
 
     id: str

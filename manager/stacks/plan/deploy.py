@@ -16,6 +16,7 @@ from manager.stacks.checks.comparison import Comparison, Operation
 from manager.stacks.checks.passwords import list_manual_password_changes
 from manager.stacks.checks.placement import forecast_changes
 from manager.stacks.checks.table import run_checks
+from manager.stacks.checks.versions import check_versions, plan_upgrades, without_moved_files
 from manager.stacks.core.admission import check_project
 from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.digests import compute_keyed_digest
@@ -83,6 +84,8 @@ def make_plan(tx: Transaction, inputs: DeployInputs, dry_run: Plan | None = None
 
         # Check
         remarks = [*changeset.remarks, *run_checks(comparison, has_errors=bool(changeset.errors))]
+        upgrades = plan_upgrades(comparison)
+        remarks = [*without_moved_files(remarks, upgrades), *check_versions(comparison)]
         interrupted_ids = list_hazard_task_ids(tx, stack)
 
         # Order. This comes last, since it undoes the writes of later steps.
@@ -90,7 +93,12 @@ def make_plan(tx: Transaction, inputs: DeployInputs, dry_run: Plan | None = None
         if not list_errors(remarks):
             databases = list_manual_password_changes(comparison)
             order = divide_into_steps(
-                changeset, written_request, before.snapshot, data, changes_password=bool(databases)
+                changeset,
+                written_request,
+                before.snapshot,
+                data,
+                upgrades,
+                changes_password=bool(databases),
             )
             remarks += [Remark.error("", error) for error in order.written.errors]
 

@@ -26,6 +26,7 @@ from manager.stacks.write.apply import write_objects
 from manager.stacks.write.data_copies import DataPlan, drop_unfilled_claim
 from manager.stacks.write.secrets_and_configs import get_kind
 from manager.state.core.transaction import Transaction
+from manager.state.objects.major_upgrade import UpgradePlan
 from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackSnapshot, WatchedService
 from manager.state.queries.secret_versions import get_original_name
@@ -56,6 +57,7 @@ def divide_into_steps(
     request: StackDeployRequest,
     baseline: StackSnapshot,
     data: DataPlan,
+    upgrades: Sequence[UpgradePlan],
     *,
     changes_password: bool,
 ) -> Order:
@@ -87,6 +89,7 @@ def divide_into_steps(
         # to exist as soon as the deploy returns.
         return at_once
     preparations = [step for kind in STEP_KINDS for step in kind.plan(changeset, baseline)]
+    preparations += [DeployStep(DeployPhase.DATA, [], upgrades=[*upgrades])] if upgrades else []
     early = _list_early_services(graph, changed, baseline)
     early |= {name for name, new in changeset.successors.items() if early.intersection(new)}
     steps = _move_to_successors(steps, changeset.successors)
@@ -200,6 +203,9 @@ def _add_writes(
         )
         if step.backups:  # nothing may change yet, except the secrets that the backups need
             keys = unwritten & {("secret", backup.repository) for backup in step.backups}
+        if step.upgrades:  # a load needs the new secrets and configs, but the service must wait
+            keys = _collect_object_keys(changeset.tx, (changed[u.service] for u in step.upgrades))
+            keys = {key for key in unwritten & keys if key[0] != "service"}
         checks = {
             name: changed[name].image_checks[-1]
             for kind, name in keys
@@ -287,7 +293,7 @@ def _to_planned_phases(
     return [
         PlannedPhase(
             Phase=step.phase,
-            Services=sorted(step.services),
+            Services=sorted([*step.services, *(upgrade.service for upgrade in step.upgrades)]),
             Jobs=[]
             if step.pulls
             else sorted(jobs.intersection(step.services).union(step.cleaning_jobs)),
@@ -296,5 +302,5 @@ def _to_planned_phases(
             + [volume.name for copy in step.copies for volume in copy.volumes],
         )
         for step in steps
-        if step.services or step.backups or step.copies
+        if step.services or step.backups or step.copies or step.upgrades
     ]

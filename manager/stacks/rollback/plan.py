@@ -85,7 +85,8 @@ def make_rollback_plan(
         snapshot=before.snapshot,
         inherited_names=[*base.services],
     )
-    apply_snapshot(changeset, build_target(changeset, present, RollbackCause.COMMAND).snapshot)
+    target = build_target(changeset, present, RollbackCause.COMMAND)
+    apply_snapshot(changeset, target.snapshot)
     make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
 
@@ -93,6 +94,7 @@ def make_rollback_plan(
     forecast = dry_run.forecast if dry_run and is_same else forecast_changes(changeset)
     comparison = compare(changeset, before, Operation.ROLLBACK, forecast)
     remarks = [
+        *target.notes,
         *_allow_removals(comparison, changeset.remarks),
         *run_checks(comparison, has_errors=bool(changeset.errors)),
         *iter_rotation_hazards(tx, unproven),

@@ -32,12 +32,14 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     keeps_counts, keeps_labels:  as far as another command has changed them since the deploy.
     keeps_guards:  a password, a list of allowed addresses or a maintenance page of either release.
+    keeps_versions:  the spec of a database whose files have a newer major version.
     """
 
     keeps_counts: bool
     keeps_labels: bool
     keeps_guards: bool
     credentials: KeptCredentials
+    keeps_versions: bool = True
 
 
 POLICIES: Final = {
@@ -62,4 +64,5 @@ POLICIES: Final = {
 def get_rollback_policy(cause: RollbackCause, rules: StackRules) -> RollbackPolicy:
     """Return a cause's row, as a stack's defaults have it."""
     is_older = cause is RollbackCause.UNFINISHED_DEPLOY and not rules.keeps_later_counts
-    return replace(POLICIES[cause], keeps_counts=False) if is_older else POLICIES[cause]
+    policy = replace(POLICIES[cause], keeps_versions=rules.upgrades_databases)
+    return replace(policy, keeps_counts=False) if is_older else policy

@@ -25,6 +25,7 @@ from manager.stacks.rollback.table import (
     RollbackPolicy,
     get_rollback_policy,
 )
+from manager.stacks.rollback.versions import keep_versions
 from manager.stacks.write.removal import list_new_service_ids
 from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
@@ -44,7 +45,7 @@ class Target(Struct, frozen=True):
 
     release:   the undone revision. A deploy that supersedes the rollback inherits its baseline.
     snapshot:  that baseline's written services, with the guards and rotations that stay.
-    notes:     tell the user of the guards that stay or return.
+    notes:     tell the user of the guards that stay or return, and of the databases that stay.
     credential_notes:  tell the user which credentials stay.
     kept_ids:  the secrets and configs that guards name.
     """
@@ -61,6 +62,7 @@ def build_target(changeset: Changeset, release: StackRevision, cause: RollbackCa
     tx, policy = changeset.tx, get_rollback_policy(cause, changeset.rules)
     release, credential_notes = _keep_credentials(changeset, release, policy.credentials)
     release = _keep_later_settings(tx, release, policy)
+    release, version_notes = keep_versions(tx, release) if policy.keeps_versions else (release, [])
     guarded, notes, kept_ids = release, list[Remark](), set[str]()
     if policy.keeps_guards:
         kept_ids = list_guard_ids(tx, without_ids=list_new_service_ids(tx, release))
@@ -70,7 +72,7 @@ def build_target(changeset: Changeset, release: StackRevision, cause: RollbackCa
     snapshot = replace(guarded.baseline, services=written)
     if policy.credentials is not KeptCredentials.UNLESS_FAILED:  # its writes look the versions up
         snapshot = _keep_rotations(tx, release, snapshot)
-    return Target(release, snapshot, notes, credential_notes, kept_ids)
+    return Target(release, snapshot, [*version_notes, *notes], credential_notes, kept_ids)
 
 
 def _keep_credentials(

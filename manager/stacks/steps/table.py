@@ -9,7 +9,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.stacks.progress.primaries import require_primaries
 from manager.stacks.progress.progress import assess_services
-from manager.stacks.steps import backups, cleaning, data, images, services
+from manager.stacks.steps import backups, cleaning, data, images, services, upgrades
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
 from skep.api.types.stacks import DeployState, FailedTask
@@ -18,6 +18,7 @@ STEP_KINDS: Final = (
     services.STEP,  # first: the others show their progress in its services, or run its jobs
     images.STEP,
     backups.STEP,
+    upgrades.STEP,
     data.STEP,
     cleaning.STEP,
 )

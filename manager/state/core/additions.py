@@ -97,7 +97,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "BuildDifferences": 6,
     },
     StackProject: {"Origin": 6},
-    DeployStep: {"copies": 5, "cleaning": 5},
+    DeployStep: {"copies": 5, "cleaning": 5, "upgrades": 6},
     SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "environment": 5,
@@ -150,6 +150,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "rollback_cause": 5,
         "is_stalled": 5,
         "origin": 5,
+        "upgrade": 6,
     },
     Certificate: {"txt_records": 5},
     PendingOrder: {"is_published": 5},

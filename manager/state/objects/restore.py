@@ -105,7 +105,7 @@ class RestoredVolume(Struct, frozen=True, kw_only=True):
     @property
     def is_empty(self) -> bool:
         """Whether it gets no data, because a member of a replication group clones into it."""
-        return bool(self.node_id) and self.snapshot is None and not self.copy
+        return bool(self.node_id) and self.snapshot is None and not (self.copy or self.load)
 
 
 class GroupRestore(Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from manager.state.objects.major_upgrade import UpgradePlan
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.preview import Preview
 from manager.state.objects.restore import CopyOrigin, RestoredVolume
@@ -123,6 +124,7 @@ class DeployStep(Struct, frozen=True, gc=False):
     pending:       the services in `writes` at the time of the request. New services have no id.
     image_checks:  the trust policy's results for these services, by name.
     cleaning:      set in the steps of the cleaning jobs and of their dependencies.
+    upgrades:      databases whose volume operations write the specs of a later step in advance.
     """
 
     phase: DeployPhase
@@ -134,6 +136,7 @@ class DeployStep(Struct, frozen=True, gc=False):
     backups: list[DeployBackup] = field(default_factory=list)
     copies: list[DeployCopy] = field(default_factory=list)
     cleaning: DeployCleaning | None = None
+    upgrades: list[UpgradePlan] = field(default_factory=list)
 
     @property
     def cleaning_jobs(self) -> list[str]:

@@ -7,6 +7,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from manager.state.objects.backup import GoodBackup
+from manager.state.objects.major_upgrade import MajorUpgrade
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import CopyOrigin, GroupRestore, Restore
 from manager.state.objects.trial import Trial
@@ -15,6 +16,7 @@ from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperatio
 from skep.api.types.volume_steps import VolumeDefinition
 
 STALL_MINUTES: Final = 10
+UPGRADE: Final = "upgrade"
 
 
 class Cleanup(Struct, frozen=True, kw_only=True):
@@ -74,6 +76,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     accepts_size:    a backup counts as full, even if it has shrunk.
     trial:           set in a trial, whose volumes are only in `restore`, since it holds none.
     origin:          set in a data copy, whose new volumes are in `restore`.
+    upgrade:         set in a restore that takes a database to a new major version.
     forgotten_ids:   the snapshots that a prune deletes, instead of the expired ones.
     drains:          by node id, the drains that wait for this move.
     """
@@ -108,11 +111,17 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     accepts_size: bool = False
     trial: Trial | None = None
     origin: CopyOrigin | None = None
+    upgrade: MajorUpgrade | None = None
 
     @property
     def is_active(self) -> bool:
         """Whether the operation has yet to end."""
         return not self.phase.is_final
+
+    @property
+    def procedure(self) -> str:
+        """Its kind, except for an upgrade, which all but its driver treat as a restore."""
+        return UPGRADE if self.upgrade else self.kind
 
     @property
     def holds_claims(self) -> bool:
@@ -174,6 +183,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         """A name for messages, such as `move of shop_rows`."""
         is_upkeep = self.kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)
         subject = self.repository if is_upkeep else ", ".join(self.subjects)
+        if self.upgrade is not None:
+            return f"{UPGRADE} of {self.upgrade.plan.service}"
         if self.origin is not None:
             return f"copy to {subject}"
         return f"{self.kind} of {subject}" if subject else self.kind.value

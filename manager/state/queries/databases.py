@@ -37,16 +37,17 @@ def find_task_database(state: View | Transaction, task: Task) -> DeclaredDatabas
 
 def find_reported_image(state: View | Transaction, spec: ServiceSpec) -> ImageSettings | None:
     """Return the settings of a spec's image, if a task of its service has reported them."""
-    state, reference = state.unfiltered, _get_reference(spec.TaskTemplate)
+    state, reference = state.unfiltered, get_reference(spec.TaskTemplate)
     service = state.services.find(name=spec.Name)
     tasks = [
         task
         for task in (state.tasks.by(service=service.id) if service else ())
-        if task.status.Image and _get_reference(task.spec) == reference
+        if task.status.Image and get_reference(task.spec) == reference
     ]
     # A tag without a digest may have meant another image for an older task.
     return max(tasks, key=lambda task: task.meta.created_ns).status.Image if tasks else None
 
 
-def _get_reference(template: TaskSpec) -> str:
+def get_reference(template: TaskSpec) -> str:
+    """Return the name of a template's image."""
     return (template.ContainerSpec or ContainerSpec()).Image

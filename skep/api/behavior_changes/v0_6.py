@@ -84,6 +84,12 @@ UNCHANGED_COMMITS: Final = _stack_default(
     "has a warning",
     "has a blocking hazard",
 )
+MAJOR_VERSIONS: Final = _stack_default(
+    "another major version of a declared database",
+    "has a hazard, and replaces the image; a rollback brings the earlier image back",
+    "has a blocking hazard, and PostgreSQL's data is converted; a downgrade is refused, and a "
+    "rollback keeps the new version",
+)
 UNCLEANED_COPIES: Final = _gated(
     "`skep status`, while a data copy stays uncleaned after its deploy",
     "does not report it",

@@ -140,9 +140,10 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
             return "it mounts only a subpath of its volume"
         if not self.recipe.servers:
             return "it has mounts inside its volume" if self._list_nested(mount) else ""
-        return self._explain_unusual_server()
+        return self.explain_unusual_server()
 
-    def _explain_unusual_server(self) -> str:
+    def explain_unusual_server(self) -> str:
+        """Return the setting with which the recipe cannot run the server; "" if there is none."""
         is_plain = self._has_plain_spec and _starts_server(self.recipe, self.config)
         if not is_plain and not has_role_probe(self.labels):
             return "its command or entrypoint is more than the server with options"
@@ -171,6 +172,14 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
         """Return the dump command of a data copy."""
         return self._build_dump(self.recipe.copy_dump)
 
+    def build_upgrade_dump(self) -> str:
+        """Return the dump command of a major upgrade, whose server may still be starting."""
+        return self._build_dump(self.recipe.await_server + self.recipe.dump)
+
+    def build_private_server(self) -> str:
+        """Return the command that runs the server without a port. Its arguments are a load's."""
+        return self.build_script(self._keep_options(), self.recipe.private_server)
+
     def _build_dump(self, script: str) -> str:
         checks = self._list_dump_checks() if self.recipe.servers else []
         shared = _build_shared_part(self.recipe)
@@ -186,16 +195,20 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
 
     def _build_load(self, script: str) -> str:
         # A trial's proof holds for one text, so the text must not change when a task reports.
-        plain, arguments = replace(self, image=None), self._container.Args
-        has_server = not {*arguments[:1]}.isdisjoint(self.recipe.servers)
-        keep_options = "shift" if has_server else ""
-        return plain.build_script(
-            keep_options if _are_server_arguments(self.recipe, arguments) else "set --",
+        return replace(self, image=None).build_script(
+            self._keep_options(),
             _build_shared_part(self.recipe),
             inventory.BEFORE_LOAD,
             script,
             inventory.AFTER_LOAD,
         )
+
+    def _keep_options(self) -> str:
+        """Return the line that leaves only the server's options in a script's arguments."""
+        arguments = self._container.Args
+        if not _are_server_arguments(self.recipe, arguments):
+            return "set --"
+        return "" if {*arguments[:1]}.isdisjoint(self.recipe.servers) else "shift"
 
     def build_flush(self) -> str:
         """Return the command before a move's copy; "" if it may not reach the database."""

@@ -48,6 +48,14 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     load:            gets the server's options as arguments, and sees no init scripts.
     copy_dump:       a dump for another stack, without passwords.
     copy_load:       loads another stack's dump after the init scripts, and keeps their accounts.
+
+    version_variable:  the image's variable with its version.
+    version_length:    how many numbers of a version name the format of the files.
+    version_tag:       matches the well-known images' names, up to the version in their tags.
+    upgrade_advice:    what the makers prescribe for a new major version.
+    private_server:    runs the server on its files, without a port. With it, a deploy upgrades.
+    await_server:      waits until the server accepts a dump.
+    timeline:          prints the newest timeline of stopped files, and `primary` or `standby`.
     """
 
     title: str
@@ -81,6 +89,13 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     copy_load: str = ""
     flush: str
     query: str
+    version_variable: str = ""
+    version_length: int = 1
+    version_tag: str = ""
+    upgrade_advice: str = ""
+    private_server: str = ""
+    await_server: str = ""
+    timeline: str = ""
 
     @property
     def stores_passwords(self) -> bool:

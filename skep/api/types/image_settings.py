@@ -10,6 +10,7 @@ class ImageSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Env:          `NAME=VALUE`, with a placeholder for each value that may be private.
     HealthCheck:  false for `HEALTHCHECK NONE`, and null without the instruction.
+    Base:         the image on which its Dockerfile builds, if only that was read.
     IsPartial:    only a Dockerfile was read, so its base may have further settings.
     """
 
@@ -22,3 +23,4 @@ class ImageSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
     HealthCheck: bool | None = None
     Architecture: str = ""
     IsPartial: bool = False
+    Base: str = ""

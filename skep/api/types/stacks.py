@@ -261,7 +261,7 @@ class DeployPhase(StrEnum):
     BACKUPS = "backups"
     """The volumes with the label `skep.backup.on-deploy` are backed up."""
     DATA = "data"
-    """The new volumes get a copy of another stack's data."""
+    """The new volumes get a copy of another stack's data, or a database gets a new version."""
     DEPENDENCIES = "dependencies"
     """The services that the next jobs depend on are created or updated."""
     JOBS = "jobs"
@@ -480,6 +480,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     Rollout is set while the deploy waits for the service's rollout.
     HealthOutput is the last line of a failed health check for which a deploy waits, with secrets
     masked. It is omitted when listing stacks.
+    Notes has the results so far of the revision's major upgrade of a database.
     """
 
     Name: str
@@ -493,6 +494,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     IsDown: bool | UnsetType = UNSET
     Rollout: RolloutProgress | UnsetType = UNSET
     HealthOutput: str | UnsetType = UNSET
+    Notes: list[str] | UnsetType = UNSET
 
 
 class FailingService(Struct, frozen=True, kw_only=True):

@@ -69,6 +69,15 @@ class DeployTracker:
                     events.append(f"{name}: {event}")
         return [f"[{format_elapsed(elapsed_s)}] {event}" for event in events]
 
+    def take_notes(self, status: StackStatus, elapsed_s: float) -> list[str]:
+        """Return the services' notes that have not been shown yet."""
+        notes = [(s.Name, note) for s in status.Services for note in s.Notes or ()]
+        new = [note for note in notes if note not in self._logged]
+        self._logged.update(new)
+        return [
+            f"[{format_elapsed(elapsed_s)}] {name}: {sanitize_line(text)}" for name, text in new
+        ]
+
     def _build_rows(self, status: StackStatus, state: DeployState) -> Iterator[ServiceRow]:
         services = {service.Name: service for service in status.Services}
         for name in sorted({*self.rows, *(s.Name for s in status.Services if s.State)}):

@@ -237,7 +237,9 @@ class _DeployWatch:
     ) -> None:
         """Redraw the table on a terminal; else log the events, or each change as 0.3.0 does."""
         is_timed = not progress.is_live and self._should_time_log()
-        events = self._tracker.update(status, time.monotonic() - self._started_s)
+        elapsed_s = time.monotonic() - self._started_s
+        progress.log(*self._tracker.take_notes(status, elapsed_s))
+        events = self._tracker.update(status, elapsed_s)
         if progress.is_live:
             rows = [row for _, row in sorted(self._tracker.rows.items())]
             progress.draw(partial(format_deploy_table, rows, [*headlines, *hints]))

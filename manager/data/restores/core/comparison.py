@@ -14,7 +14,7 @@ from skep.api.recipes.recipe import WARNING_PREFIX
 
 def permits_differences(state: State, operation: VolumeOperation) -> bool:
     """Return whether a load that differs from its inventory succeeds with a warning."""
-    if operation.trial is not None:
+    if operation.trial or operation.upgrade:
         return False
     is_forced = operation.restore is not None and operation.restore.skips_rollback
     return is_forced or is_change_disabled(state, DIFFERENT_LOADS)
@@ -31,10 +31,15 @@ def list_load_notes(volume: str, lines: Sequence[str]) -> list[str]:
     warnings = [f"warning: {volume}: {text}" for text in _select(lines, WARNING_PREFIX)]
     if differences := explain_differences(lines):
         return [f"warning: {volume}: {differences}", *warnings]
-    if evidence := _select(lines, COMPARED):
-        return [f"{volume} was compared: {evidence[-1]}", *warnings]
+    if reason := explain_no_comparison(lines):
+        return [f"{volume} was not compared: {reason}", *warnings]
+    return [f"{volume} was compared: {_select(lines, COMPARED)[-1]}", *warnings]
+
+
+def explain_no_comparison(lines: Sequence[str]) -> str:
+    """Return why a load that has succeeded was not compared; "" if it was."""
     reasons = _select(lines, NOT_COMPARED) or ["its load has reported no comparison"]
-    return [f"{volume} was not compared: {reasons[-1]}", *warnings]
+    return "" if _select(lines, COMPARED) else reasons[-1]
 
 
 def _select(lines: Sequence[str], prefix: str) -> list[str]:

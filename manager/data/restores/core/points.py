@@ -39,7 +39,8 @@ def record_points(tx: Transaction, operation: VolumeOperation) -> None:
     given_up = [RestoredVolume(name=name, owner=operation.owner) for name in restore.given_up]
     for volume in (*restore.volumes, *given_up):
         # A recovery takes only a copy whose data has grown from that of the valid backups.
-        if (volume.copy or volume.standby) and restore.is_source_lost:
+        # The dumps from before an upgrade load into the new version.
+        if ((volume.copy or volume.standby) and restore.is_source_lost) or operation.upgrade:
             point = points.get(volume.name, RestorePoint())
         else:
             record = find_backup_record(tx, volume.name, volume.owner)

@@ -50,6 +50,7 @@ class Program:
             Cmd=self.command,
             HealthCheck=self.has_health_check or None,
             IsPartial=True,
+            Base=self.base_image,
         )
 
     def starts_database(self, base_image: str) -> bool:

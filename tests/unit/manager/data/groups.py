@@ -42,7 +42,9 @@ def group(labels=None, **options):
     )
 
 
-class _Nodes(Nodes):
+class GroupNodes(Nodes):
+    """Also takes the steps of backups and switchovers."""
+
     def _take(self, node_id, step):
         match step:
             case steps.OpenRepository():
@@ -69,14 +71,16 @@ class Groups(Restores):
     stuck:  the slots that do not replicate. roles: by slot, a role that overrides the true one.
     """
 
+    nodes_class = GroupNodes
+
     def __init__(self) -> None:
         self.primary, self.stuck, self.roles, self.backups = 1, set(), {}, []
         super().__init__()
         self.clock.create_task(self._replicate())
 
     def run_operations(self):
-        if not isinstance(self.nodes, _Nodes):
-            self.nodes = self.leader.tunnels = _Nodes(self)
+        if not isinstance(self.nodes, self.nodes_class):
+            self.nodes = self.leader.tunnels = self.nodes_class(self)
         super().run_operations()
         self.leader._spawn(BackupLoop(self.leader.store, self.clock).run())
         self.leader._spawn(SwitchoverLoop(self.leader.store, self.clock, self.nodes.open).run())

@@ -1,0 +1,1 @@
+"""Decisions about major upgrades, without I/O."""

@@ -1,0 +1,218 @@
+"""A deploy takes PostgreSQL to a new major version with all its rows, or leaves the old one."""
+
+from __future__ import annotations
+
+import pytest
+
+from manager.stacks.status import inspect_stack
+from manager.state.queries.volume_operations import VolumeBusy
+from skep.api.recipes.inventory import NOT_COMPARED
+from skep.api.types.stacks import DeployState as S
+from skep.api.types.volume_steps import InstallVolume, StageDump
+from tests.stateful.specs import with_container
+from tests.unit.manager.data.major_upgrades.world import LOAD_S, members, single
+from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.stacks.harness import BROKEN, stack
+
+BOTH = pytest.mark.parametrize("database", [single, members])
+
+
+def wait_for_last_load(world):
+    world.wait_for("old server alone")
+    world.wait_for("loading")
+
+
+@pytest.mark.slow_cases
+@BOTH
+def test_upgrade_keeps_all_rows_and_the_old_data(world, database):
+    world.install(database(17))
+    home, _ = world.find_server()
+
+    assert world.upgrade(database(18)) is S.DEPLOYED
+
+    world.check_serves(18)
+    assert world.read(home)["shop_rows.replaced"].startswith("17:")
+    assert not any(name.startswith("skep-staging") for name in world.read(home))
+    assert world.start(stack(database(18))).IsUnchanged
+
+
+def test_old_server_serves_during_the_rehearsal_which_gives_the_length_of_the_stop(world):
+    world.install(single(17))
+    world.start_upgrade(single(18))
+    world.wait_for("loading")
+    before = world.acknowledged
+
+    world.wait_for("stopping shop_db")
+
+    *_, note = inspect_stack(world.env, "shop").Services[0].Notes
+    assert world.acknowledged >= before + 10 * (LOAD_S - 1)
+    assert LOAD_S < int(note.removesuffix(" s").rpartition(" ")[2]) < 15
+
+
+@pytest.mark.slow_cases
+@BOTH
+@pytest.mark.parametrize("number", [1, 2])
+def test_failed_load_leaves_the_old_server(world, database, number):
+    world.install(database(17))
+    tasks, world.failing_load = world.list_task_ids("db"), number
+
+    assert world.upgrade(database(18)) is S.ROLLED_BACK
+
+    assert world.find_server() is not None
+    assert (world.list_task_ids("db") == tasks) is (number == 1)
+    assert "the load has failed" in world.revision.Reason
+    world.check_serves(17)
+
+
+@pytest.mark.slow
+def test_load_without_a_comparison_is_no_proof(world):
+    world.install(single(17))
+    world.verdict = f"{NOT_COMPARED}the dump has no inventory"
+
+    assert world.upgrade(single(18)) is S.ROLLED_BACK
+
+    assert "was not compared" in world.revision.Reason
+
+
+@pytest.mark.slow
+@BOTH
+def test_server_that_never_gets_healthy_gives_way_to_the_old_one_with_its_data(world, database):
+    world.install(database(17))
+    world.start_upgrade(database(18))
+    wait_for_last_load(world)
+    world.wait(2)
+    world.keep_unhealthy("postgres:18")
+
+    assert world.settle() is S.ROLLED_BACK
+
+    assert "is back on PostgreSQL 17" in world.revision.Reason
+    world.check_serves(17)
+
+
+@pytest.mark.slow
+def test_new_version_stays_once_it_may_have_taken_a_write(world):
+    world.install(single(17))
+    world.start_upgrade(single(18))
+    world.plan_crashes("postgres:18", 1)
+
+    world.settle()
+
+    for agent in world.agents.values():
+        agent.planned_exits.clear()
+    world.wait(30)
+    world.check_serves(18)
+
+
+@pytest.mark.slow
+@BOTH
+def test_failure_of_a_client_rolls_back_all_but_the_database(world, database):
+    world.install(database(17), app("web"))
+
+    assert world.upgrade(database(18), app("web", image=BROKEN)) is S.ROLLED_BACK
+
+    assert "it keeps PostgreSQL 18" in world.revision.Reason
+    assert world.images["web"] == ["v1"]
+    world.check_serves(18)
+
+
+@pytest.mark.slow
+def test_later_rollback_keeps_the_database(world):
+    world.install(single(17), app("web"))
+    world.upgrade(single(18), app("web", image="v2"))
+
+    assert "it keeps PostgreSQL 18" in world.start_rollback().Warnings[0]
+
+    assert (world.settle(), world.images["web"]) == (S.DEPLOYED, ["v1"])
+    world.check_serves(18)
+
+
+@pytest.mark.slow
+def test_load_gets_a_new_secret_of_the_same_deploy(world):
+    world.install(single(17))
+    new = stack(single(18, secrets=("shop_key",)), key=b"certificate")
+
+    assert world.deploy(new, Accept=world.list_stops(new)) is S.DEPLOYED
+
+    world.check_serves(18)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "timelines", [{2: "timeline 2 standby"}, {1: "timeline 1 standby"}, {3: ""}]
+)
+def test_group_is_not_dumped_from_a_member_that_may_lack_commits(world, timelines):
+    world.install(members(17))
+    world.timelines = timelines
+
+    assert world.upgrade(members(18)) is S.ROLLED_BACK
+
+    assert world.nodes.taken.count(StageDump) == 1
+    world.check_serves(17)
+
+
+@pytest.mark.slow
+def test_group_does_not_stop_after_a_failover_in_the_rehearsal(world):
+    world.install(members(17))
+    world.start_upgrade(members(18))
+    world.wait_for("loading")
+    world.primary = 2
+
+    assert (world.settle(), world.operation.stopped_ns) == (S.ROLLED_BACK, 0)
+
+
+@pytest.mark.slow
+def test_service_cannot_be_changed_during_its_upgrade(world):
+    world.install(single(17))
+    world.start_upgrade(single(18))
+    world.wait_for("loading")
+
+    with pytest.raises(VolumeBusy, match="the upgrade of shop_db is in progress"):
+        world.update("db", with_container(world.get("db").spec, Env=["A=1"]))
+
+
+@pytest.mark.slow
+@BOTH
+def test_failed_install_leaves_the_old_server(world, database):
+    world.install(database(17))
+    world.nodes.refused_install = "shop_rows"
+
+    assert world.upgrade(database(18)) is S.ROLLED_BACK
+
+    assert InstallVolume in world.nodes.taken
+    world.check_serves(17)
+
+
+def replace_leader(world):
+    world.replace_leader(1)
+
+
+def cut_power(world):
+    node_id = world.operation.target_node_id
+    world.lose(node_id)
+    world.reconnect(node_id)
+
+
+def abort(world):
+    if not world.revision.State.is_final:
+        world.start_rollback()
+
+
+@pytest.mark.slow
+@BOTH
+@pytest.mark.parametrize("fault", [replace_leader, cut_power, abort])
+@pytest.mark.parametrize("after_s", range(1, 24, 2))
+def test_fault_at_any_moment_leaves_one_version_with_all_rows(world, database, fault, after_s):
+    world.install(database(17))
+    world.nodes.step_s = 0.5
+    world.start_upgrade(database(18))
+    world.wait(after_s + 1)
+
+    fault(world)
+
+    state = world.settle()
+    while world.operation.is_active:
+        world.wait(1)
+    version = int(world.get("db").spec.TaskTemplate.ContainerSpec.Image[-2:])
+    assert version == 18 or state is not S.DEPLOYED
+    assert state is S.DEPLOYED or fault is not replace_leader
+    world.check_serves(version)
