@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, Never, TypeAlias
 
 from agent.replication.monitor import RoleMonitor
+from engine.containers.core.health import NO_EXIT_CODE
 from skep.api.recipes.declared import DeclaredDatabase
 from skep.api.recipes.recipe import TRY_AGAIN
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED
@@ -37,7 +38,9 @@ class PasswordSetter:
     async def attempt(self, container_id: str) -> None:
         """Run the script once. Its output is dropped, since a server's error may quote a value."""
         exit_code = await self._run_script(container_id, self._script)
-        self._failures = 0 if exit_code in (0, TRY_AGAIN) else self._failures + 1
+        # A script that has timed out has not heard the server's answer.
+        is_refusal = exit_code not in (0, TRY_AGAIN, NO_EXIT_CODE)
+        self._failures = self._failures + 1 if is_refusal else 0
         problem = PASSWORD_PENDING if self._failures < _FAILURES_UNTIL_REFUSAL else PASSWORD_REFUSED
         self.problem = problem if exit_code else ""
 

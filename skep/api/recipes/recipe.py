@@ -12,7 +12,7 @@ from msgspec import Struct, convert
 from skep.api.labels.table.databases import DatabaseKind
 
 TRY_AGAIN: Final = 75
-"""The exit code of `set_passwords` on a server that is still starting, or on a standby."""
+"""The exit code of `set_passwords` on a standby, or while the server starts or is too busy."""
 WARNING_PREFIX: Final = "skep: warning: "
 """Marks a line of a dump's or load's standard error as a warning of the operation."""
 INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"

@@ -3,6 +3,7 @@
 import pytest
 
 from agent.databases.passwords import PasswordSetter
+from engine.containers.core.health import NO_EXIT_CODE
 from skep.api.recipes.declared import find_database
 from skep.api.recipes.recipe import TRY_AGAIN
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskSpec
@@ -15,7 +16,8 @@ from tests.fakes.clock import FakeClock
         ([], PASSWORD_PENDING),
         ([TRY_AGAIN] * 9, PASSWORD_PENDING),
         ([1, 1, 1, TRY_AGAIN, 1], PASSWORD_PENDING),
-        ([1, -1, 1, 1], PASSWORD_REFUSED),
+        ([NO_EXIT_CODE] * 9, PASSWORD_PENDING),
+        ([NO_EXIT_CODE, 1, 2, 1, 1], PASSWORD_REFUSED),
         ([1, 1, 1, 1, 0], ""),
     ],
 )
