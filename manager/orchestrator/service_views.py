@@ -101,7 +101,7 @@ def build_service_view(
         waits_for_data=wait.is_for_data,
         waits_for_update=bool(wait.awaited_id),
         held_versions=held_versions,
-        is_locked_out=stable is not None and _has_locked_out_task(view, tasks),
+        is_locked_out=stable is not None and _has_locked_out_task(view, service, tasks),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
         stable=stable,
@@ -144,9 +144,9 @@ def build_service_view(
     )
 
 
-def _has_locked_out_task(view: View, tasks: list[Task]) -> bool:
+def _has_locked_out_task(view: View, service: Service, tasks: list[Task]) -> bool:
     specs = {task.spec_version: task.spec for task in tasks if keeps_running(task)}
-    return any(is_locked_out(view, spec) for spec in specs.values())
+    return any(is_locked_out(view, service, spec) for spec in specs.values())
 
 
 def _follows_claims(view: View, service: Service) -> bool:

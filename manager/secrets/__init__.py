@@ -6,6 +6,7 @@
     revoke.py                             erases a leaked version; core/revocations.py refuses it
     queries.py                            history, usage and progress
     distribute.py                         updates services to a new version
+    carry_passwords.py                    changes the secrets with a copy of a database's password
     kinds.py                              the differences between secrets and configs
     sources.py  complete_spec.py          the registry of sources; fetch a value from a source
     findings.py  metrics.py               findings for `skep status`; Prometheus gauges

@@ -7,7 +7,7 @@ Throughout this module, `new_ids` maps the id of each older version to that of t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -26,6 +26,7 @@ from manager.orchestrator.core.spec_versions import (
 )
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import record_service_change, skip_rollout
+from manager.secrets.carry_passwords import Initiator, carry_passwords
 from manager.secrets.core.expiry import describe_expired
 from manager.secrets.core.label_references import check_new_version, find_label_referrers
 from manager.secrets.core.password_rotation import (
@@ -49,6 +50,8 @@ from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.principal import SYSTEM
 from skep.api.types.contents import RotateResponse
 
+_LEADER: Final = Initiator()
+
 
 def distribute_version(
     tx: Transaction,
@@ -58,8 +61,11 @@ def distribute_version(
     is_new: bool,
     siblings: Sequence[Secret | Config] = (),
     skips_canary: Callable[[Service], bool] = lambda _: False,
+    initiator: Initiator = _LEADER,
 ) -> RotateResponse:
     """Validate the current version for its consumers, and update services that use an older one.
+
+    The secrets with a copy of a database's password get a new version too.
 
     siblings: current versions of other secrets or configs, applied in the same service update.
     skips_canary: whether a service gets a rolling update, whatever its strategy.
@@ -72,17 +78,18 @@ def distribute_version(
     tls_services, warnings = check_gateway_tls_use(tx, current)
     names.update(tls_services)
     versions: list[Secret | Config] = [current, *siblings]
+    carried = carry_passwords(tx, versions, author, initiator, is_new=is_new)
     new_ids = {
         older.id: version.id
         for version in versions
         for older in list_older_versions(rows, version.spec.Name)
     }
+    for secret in carried.versions:
+        new_ids |= {v.id: secret.id for v in list_older_versions(tx.secrets, secret.spec.Name)}
     services: list[Service] = _update_services(tx, new_ids, author, skips_canary)
     warnings = warnings or describe_expired(current, tx.now_ns)
     for service in services:
-        warnings += list_rotation_warnings(
-            tx, service.spec, with_version_ids(service.spec, new_ids)
-        )
+        warnings += list_rotation_warnings(tx, service, with_version_ids(service.spec, new_ids))
     refusing = [service.spec.Name for service in services if is_refusing_password(tx, service)]
     return RotateResponse(
         ID=current.id,
@@ -90,7 +97,8 @@ def distribute_version(
         Services=sorted(names.union(service.spec.Name for service in services)),
         Jobs=sorted(service.spec.Name for service in services if service.job is not None),
         Unchanged=not is_new,
-        Warnings=warnings,
+        Warnings=[*warnings, *carried.warnings],
+        ChangedSecrets=carried.changed_names or UNSET,
         AlreadyRefusing=sorted(refusing) or UNSET,
     )
 
@@ -128,7 +136,9 @@ def _update_services(
         check_member_secret(tx, service.spec, rotated)
         check_password_rotation(tx, service.spec, rotated)
         # A rollout's stable tasks would keep a password that their database no longer accepts.
-        is_password = changes_client_password(tx, service.spec.TaskTemplate, rotated.TaskTemplate)
+        is_password = changes_client_password(
+            tx, service, service.spec.TaskTemplate, rotated.TaskTemplate
+        )
         _rotate_service(
             tx, service, new_ids, author, skips_rollout=is_password or skips_canary(service)
         )

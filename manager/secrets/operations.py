@@ -16,6 +16,7 @@ from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import list_services_using_certificate
 from manager.gateway.core.maintenance import list_page_configs
 from manager.routing.env import ClusterEnv
+from manager.secrets.carry_passwords import Initiator
 from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.label_references import find_label_referrers
 from manager.secrets.core.revocations import (
@@ -231,7 +232,7 @@ async def _update_with_driver(
             raise StaleVersion
         new = SECRET.factory(new_object_id(), spec)
         current = make_current(tx, SECRET.table, new, labels, author=author, cause=Cause.ROTATED)
-        distribute_version(tx, current, author, is_new=True)
+        distribute_version(tx, current, author, is_new=True, initiator=Initiator(env.rights))
 
     await env.store.update(change)
 

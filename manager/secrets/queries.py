@@ -11,6 +11,7 @@ from manager.raft.proposals import NotLeader
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import get_expiry
+from manager.secrets.core.password_rotation import list_carrying_secrets
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.requests import assess_requests
 from manager.secrets.core.revocations import (
@@ -22,6 +23,7 @@ from manager.secrets.core.versions import list_retaining_referrers
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import (
@@ -118,10 +120,16 @@ def inspect_rotation(
 ) -> RotationStatus:
     """Return the progress of a rotation. Errors: a NotFound subclass, AmbiguousRef."""
     version = resolve(kind.table, view.rows(kind.table), ref)
-    other_ids = {other.id for other in resolve_versions(view, kind, ref)} - {version.id}
+    return _assess(view, version, {other.id for other in resolve_versions(view, kind, ref)}, now_ns)
+
+
+def _assess(view: View, version: Secret | Config, all_ids: set[str], now_ns: int) -> RotationStatus:
+    carriers = list_carrying_secrets(view, version)
+    version_ids = [version.id, *(secret.id for secret in carriers)]
+    other_ids = all_ids | {v.id for s in carriers for v in list_versions(view.secrets, s.spec.Name)}
     return RotationStatus(
         IsCurrent=not is_older_version(version),
-        Services=assess_rotation(view, version.id, other_ids, now_ns),
+        Services=assess_rotation(view, version_ids, other_ids - {*version_ids}, now_ns),
     )
 
 

@@ -13,8 +13,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
+from manager.secrets.carry_passwords import Initiator
 from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.failed_versions import find_service_that_failed
+from manager.secrets.core.password_rotation import check_rollback_alone
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.kinds import SecretOrConfigKind
@@ -59,7 +61,12 @@ async def roll_back_secret_or_config(
                 f"{subject} has no stored value to return to, because each task fetches its own: "
                 f"`skep secret rotate {name}` makes the tasks fetch it again"
             )
-        distribute = partial(distribute_version, tx, skips_canary=partial(_skips_canary, tx))
+        distribute = partial(
+            distribute_version,
+            tx,
+            skips_canary=partial(_skips_canary, tx),
+            initiator=Initiator(env.rights),
+        )
         if not is_older_version(target):
             return distribute(target, author, is_new=False)
         warnings = _check_target(
@@ -68,6 +75,8 @@ async def roll_back_secret_or_config(
         siblings: list[T] = []
         if isinstance(target, Secret) and isinstance(newest, Secret):
             siblings = [_restore(tx, kind, v, author) for v in _list_siblings(tx, newest, target)]
+            if not siblings:
+                check_rollback_alone(tx, newest, target)
         current = _restore(tx, kind, target, author)
         response = distribute(current, author, is_new=True, siblings=siblings)
         warnings += response.Warnings

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.reload_planning import is_reload
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
+from manager.secrets.carry_passwords import Initiator
 from manager.secrets.core.expiry import has_expiry_date, inherit_labels
 from manager.secrets.core.revocations import (
     reject_revoked_data,
@@ -36,6 +37,8 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import Unrestricted
 from skep.api.env_files import replace_variable
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
@@ -106,6 +109,7 @@ async def prepare_rotation(
             ref,
             value,
             author=author,
+            rights=env.rights,
             cause=cause,
             labels=labels,
             expires=expires,
@@ -116,7 +120,7 @@ async def prepare_rotation(
 
 
 def prepare_variable_rotation(
-    ref: str, variable: str, value: ContentVersion, author: str
+    ref: str, variable: str, value: ContentVersion, author: str, rights: Rights | Unrestricted
 ) -> Rotation:
     """Return the transaction function that changes one variable of an env-file secret.
 
@@ -137,7 +141,9 @@ def prepare_variable_rotation(
             ref,
             data,
             author=author,
+            rights=rights,
             cause=Cause.ROTATED,
+            is_edit=True,
             expires=value.Expires,
             skips_canary=value.SkipCanary,
         )
@@ -166,7 +172,9 @@ def _store_version(
     data: bytes,
     *,
     author: str,
+    rights: Rights | Unrestricted,
     cause: Cause,
+    is_edit: bool = False,
     labels: Mapping[str, str] | None = None,
     expires: str,
     skips_canary: bool,
@@ -176,6 +184,7 @@ def _store_version(
     Unchanged data creates no version, but services that rolled back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
+    is_edit:  the data is the stored env file with one change, so its other variables may follow.
     labels:   the labels of the new version; None inherits all labels except a fixed expiry date.
     expires:  a new value for the label `skep.expires`.
     Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and any error of a service update.
@@ -200,8 +209,14 @@ def _store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
+    initiator = Initiator(rights, editable_id=current.id if is_edit and not is_unchanged else "")
     response: RotateResponse = distribute_version(
-        tx, current, author, is_new=not is_unchanged, skips_canary=lambda _: skips_canary
+        tx,
+        current,
+        author,
+        is_new=not is_unchanged,
+        skips_canary=lambda _: skips_canary,
+        initiator=initiator,
     )
     if has_expiry_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
@@ -260,6 +275,8 @@ async def simulate_rotation(
         response = rotate(tx)
         rows = tx.rows(kind.table)
         older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
+        for name in response.ChangedSecrets or ():
+            older_ids |= {version.id for version in list_older_versions(tx.secrets, name)}
         updates: dict[str, PlannedUpdate] = {
             name: PlannedUpdate(Service=name, Action=UpdateAction.REREAD)
             for name in response.Services
@@ -280,6 +297,7 @@ async def simulate_rotation(
             Unchanged=response.Unchanged,
             Updates=[*updates.values()],
             Warnings=response.Warnings,
+            ChangedSecrets=response.ChangedSecrets,
         )
 
     return await env.store.dry_run(change)

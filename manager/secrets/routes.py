@@ -187,7 +187,8 @@ async def post_variable_rotate(
     ref: str, variable: str, env: Cluster, request: Request, value: _PlanBody
 ) -> JsonResponse:
     """Create a new version of a `.env` secret in which one variable has another value."""
-    rotation = prepare_variable_rotation(ref, variable, value, get_principal(request.scope).author)
+    author = get_principal(request.scope).author
+    rotation = prepare_variable_rotation(ref, variable, value, author, env.rights)
     return _render_rotation(await env.store.update(rotation), value)
 
 
@@ -196,7 +197,7 @@ async def post_variable_plan(
     ref: str, variable: str, env: Cluster, value: _PlanBody
 ) -> JsonResponse:
     """Validate the rotation of one variable and show its effects, without changing anything."""
-    rotation = prepare_variable_rotation(ref, variable, value, "")
+    rotation = prepare_variable_rotation(ref, variable, value, "", env.rights)
     return JsonResponse(await simulate_rotation(env, SECRET, rotation))
 
 

@@ -16,17 +16,3 @@ class Fault:
 
     def shows_in(self, problem):
         return re.match(self.symptom, problem, re.DOTALL) is not None
-
-
-URL_IS_NOT_ROTATED = Fault(
-    "a rotation knows only the clients with the same secret, and none with the password in a URL",
-    r"no write works: (the connections were renewed|`skep secret rotate \w+_db_password)",
-)
-WARNING_IS_UNCHECKED = Fault(
-    "a rotation warns of clients elsewhere, without looking for any",
-    r"false warning: .*get the password from elsewhere",
-)
-
-PASSWORD_WARNINGS = dict.fromkeys(
-    ("new_password", "new_password_in_canary"), (WARNING_IS_UNCHECKED,)
-)

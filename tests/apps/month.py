@@ -17,7 +17,7 @@ STEPS = []
 
 # The warnings that are true in some steps.
 _DOWNTIME = r"^Warning \(downtime\)"
-_NEW_PASSWORD = r"old password stops working|must be changed in the server|only at its first start"
+_NEW_PASSWORD = r"must be changed in the server|only at its first start"
 _RESTART = r"does not restart the database's clients|restarts in a rollout"
 _EMPTY = r"the snapshot .* holds no data"
 _NOT_COPIED = r"only an image declares it|its load command can read any passwords"
@@ -121,7 +121,7 @@ def new_password(month):
 
 @step(lambda application: "database_url" in application.secrets)
 def new_password_and_url(month):
-    """Change the password and the client's URL in one deploy, as the manual says."""
+    """Change the password and the client's URL in one deploy."""
     password = "password-in-a-new-url"
     with _change_by_hand(month, password):
         month.project.change_password(password)
@@ -305,6 +305,7 @@ def _rotate(month, name, value, *true_warnings):
 def _rotate_password(month, password):
     try:
         with _change_by_hand(month, password):
+            month.project.change_password(password)  # a later deploy warns of an outdated file
             _rotate(month, "db_password", password, _NEW_PASSWORD)
             month.renew_connections()
     except StepEndedError:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from skep.api.recipes.declared import find_database
+from skep.api.recipes.recipe import TRY_AGAIN
+from skep.api.types.tasks import TaskSpec
 from tests.integration.application.images import save_database
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -69,6 +72,44 @@ def test_server_follows_a_rotation_through_a_kill_and_a_rollback(swarm, kind):
     shell.run(host, f"skep secret rollback {kind}", timeout_s=200)
     assert (accepts(host, kind, AWKWARD), accepts(host, kind, "first")) == (False, True)
     host.docker("stack", "rm", kind)
+
+
+def test_client_with_a_url_logs_in_after_a_rotation_and_its_rollback(swarm):
+    host, stack = swarm[0], "postgres-url"
+    deploy(host, stack)
+    compose = yaml.safe_load((shell.home(host) / "compose.yaml").read_text())
+    compose["secrets"]["url"] = {"file": "url"}
+    compose["services"]["web"] |= {"image": compose["services"]["db"]["image"], "secrets": ["url"]}
+    files = {"compose.yaml": yaml.safe_dump(compose), "url": "postgres://postgres:first@db"}
+    for name, content in (files | {"new": AWKWARD}).items():
+        (shell.home(host) / name).write_text(content)
+    shell.run(host, f"docker stack deploy --detach=false -c compose.yaml {stack}", timeout_s=300)
+
+    def log_in():
+        command = 'psql "$(cat /run/secrets/url)" -XAtwc "SELECT 1"'
+        return host.docker("exec", find_container(host, f"{stack}_web"), "sh", "-c", command).stdout
+
+    output = shell.run(host, f"skep secret rotate {stack} new", timeout_s=200)
+
+    assert (f"{stack}_url has the password" in output, "Warning" in output) == (True, False)
+    assert (log_in(), accepts(host, stack, "first")) == ("1\n", False)
+    shell.run(host, f"skep secret rollback {stack}", timeout_s=200)
+    assert (log_in(), accepts(host, stack, "first")) == ("1\n", True)
+    host.docker("stack", "rm", stack)
+
+
+def test_server_that_delays_each_login_neither_accepts_nor_refuses_a_password(swarm):
+    host, stack = swarm[0], "postgres-slow"
+    deploy(host, stack)
+    db = find_container(host, f"{stack}_db")
+    database = find_database(TaskSpec(), {"skep.database": "postgres"})
+    script = database.build_script(database.recipe.set_passwords).replace("TIMEOUT=20", "TIMEOUT=2")
+    delay = 'psql() { PGOPTIONS="-c post_auth_delay=10" command psql "$@"; }'
+
+    result = host.docker("exec", db, "sh", "-c", f"{delay}\n{script}", check=False)
+
+    assert result.returncode == TRY_AGAIN
+    host.docker("stack", "rm", stack)
 
 
 OBSTACLES = {

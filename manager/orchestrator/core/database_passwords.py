@@ -1,23 +1,29 @@
 """Find the passwords of declared databases, and the clients that have them.
 
-A *client* is a service with a secret from which the database takes a password. It depends on that
-database, with or without `skep.depends_on` (dependencies.py).
+A *client* is a service with a secret from which the database takes a password, or with a copy of
+that password in another secret. It depends on that database, with or without `skep.depends_on`
+(dependencies.py).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.secret_versions import get_original_name
+from manager.state.queries.password_copies import PasswordSearch, list_accounts
+from manager.state.queries.secret_versions import find_newest_versions, get_original_name
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from manager.state.queries.variables import read_variables
+from skep.api.behavior_changes.v0_6 import CARRIED_PASSWORDS
 from skep.api.labels.table.databases import DATABASE
 from skep.api.reasons.tasks import TaskReason
 from skep.api.recipes.declared import find_database
@@ -48,51 +54,97 @@ def lacks_password(task: Task) -> bool:
     return TaskReason.PASSWORD_NOT_SET in task.reasons
 
 
-def changes_client_password(state: View | Transaction, old: TaskSpec, new: TaskSpec) -> bool:
+def with_newest_versions(state: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec with the current version of each secret and config."""
+    newest = find_newest_versions(state, spec.TaskTemplate)
+    template = replace_version_ids(spec.TaskTemplate, {id_: v.id for id_, v in newest.items()})
+    return replace(spec, TaskTemplate=template)
+
+
+def changes_client_password(
+    state: View | Transaction, client: Service, old: TaskSpec, new: TaskSpec
+) -> bool:
     """Return whether a client's new secrets have another password of a database."""
     return any(
-        _read_passwords(state, database.spec, old) != _read_passwords(state, database.spec, new)
-        for database in _iter_databases(state, new)
+        _read_client_passwords(state, database, client, old)
+        != _read_client_passwords(state, database, client, new)
+        for database in _iter_databases(state, client, new)
     )
 
 
 def list_databases(state: View | Transaction, client: Service) -> list[Service]:
     """Return the databases whose passwords a service has. A database is no client."""
-    databases = [*_iter_databases(state.unfiltered, client.spec.TaskTemplate)]
+    databases = [*_iter_databases(state.unfiltered, client, client.spec.TaskTemplate)]
     return [] if databases and list_password_variables(client.spec) else databases
 
 
 def would_lock_out(state: View | Transaction, database: Service, client: Service) -> bool:
     """Return whether a client's update brings a password that its database does not accept."""
     state = state.unfiltered
-    wanted = _read_passwords(state, database.spec, client.spec.TaskTemplate)
+    read = partial(_read_client_passwords, state, database, client)
+    wanted = read(client.spec.TaskTemplate)
     if client.job is not None or wanted in _list_accepted_passwords(state, database):
         return False
     tasks = state.tasks.by(service=client.id)
     old = {t.spec_version: t.spec for t in tasks if t.desired_state <= TaskState.RUNNING}
-    return any(_read_passwords(state, database.spec, spec) != wanted for spec in old.values())
+    return any(read(spec) != wanted for spec in old.values())
 
 
-def is_locked_out(state: View | Transaction, client: TaskSpec) -> bool:
+def is_locked_out(state: View | Transaction, client: Service, task: TaskSpec) -> bool:
     """Return whether a database has replaced the password that a client's task has."""
     state = state.unfiltered
-    for database in _iter_databases(state, client):
+    for database in _iter_databases(state, client, task):
         accepted = _list_accepted_passwords(state, database)
-        if accepted and _read_passwords(state, database.spec, client) not in accepted:
+        if accepted and _read_client_passwords(state, database, client, task) not in accepted:
             return True
     return False
 
 
-def _iter_databases(state: View | Transaction, client: TaskSpec) -> Iterator[Service]:
+def _iter_databases(
+    state: View | Transaction, client: Service, template: TaskSpec
+) -> Iterator[Service]:
     databases = state.services.by(label=DATABASE.name)
-    names = _map_versions(state, list_secret_and_config_ids(client)) if databases else {}
+    names = _map_versions(state, list_secret_and_config_ids(template)) if databases else {}
     for database in databases if names else ():
         spec, replicated = database.spec, database.spec.Mode.Replicated
-        shared = names.keys() & _map_versions(
-            state, list_password_ids(spec.TaskTemplate, spec.Labels)
-        )
-        if shared and replicated and replicated.Replicas != 0 and not database.is_removed:
+        if not replicated or replicated.Replicas == 0 or database.is_removed:
+            continue
+        own = _map_versions(state, list_password_ids(spec.TaskTemplate, spec.Labels))
+        if names.keys() & own or (own and any(_iter_copies(state, database, client, template))):
             yield database
+
+
+def _iter_copies(
+    state: View | Transaction, database: Service, client: Service, template: TaskSpec
+) -> Iterator[tuple[str, str]]:
+    """Yield the variable and value of each recent password of which a client has a copy."""
+    if get_owner(client) != get_owner(database) or list_password_variables(client.spec):
+        return
+    if keeps_old_behavior(state, database.spec, CARRIED_PASSWORDS):
+        return
+    spec = database.spec
+    specs = [spec, with_newest_versions(state, spec), database.previous_spec or spec]
+    specs += [replace(spec, TaskTemplate=t.spec) for t in state.tasks.by(service=database.id)]
+    by_secrets = {(*list_secret_and_config_ids(s.TaskTemplate),): s for s in reversed(specs)}
+    search, holder = PasswordSearch(state, [spec]), replace(client.spec, TaskTemplate=template)
+    accounts = (item for s in by_secrets.values() for item in list_accounts(state, s).items())
+    for variable, account in dict.fromkeys(accounts):
+        if search.list_secrets([holder], account):
+            yield variable, account.password
+
+
+def _read_client_passwords(
+    state: View | Transaction, database: Service, client: Service, template: TaskSpec
+) -> list[str]:
+    """Return `_read_passwords`, with each copy that differs from the database's own value."""
+    spec = database.spec
+    passwords = _read_passwords(state, spec, template)
+    for variable, copy in _iter_copies(state, database, client, template):
+        if variable in (variables := list_password_variables(spec)) and (
+            copy != read_variables(state, spec).get(variable)
+        ):
+            passwords[variables.index(variable)] = copy
+    return passwords
 
 
 def _list_accepted_passwords(state: View | Transaction, database: Service) -> list[list[str]]:

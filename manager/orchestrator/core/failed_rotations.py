@@ -74,7 +74,7 @@ def find_working_versions(
     }
     # A database may already have replaced its password. The command then undoes all services.
     is_password = changes_client_password(
-        view, replace_version_ids(template, working_versions), template
+        view, service, replace_version_ids(template, working_versions), template
     )
     return {} if is_password else working_versions
 

@@ -63,7 +63,7 @@ def find_disruption_end_ns(
 
 def list_locked_out_canaries(view: View, service: Service) -> list[Task]:
     """Return the canary tasks that a rotation has locked out, and replaces with working ones."""
-    if not list_databases(view, service) or is_locked_out(view, service.spec.TaskTemplate):
+    if not list_databases(view, service) or is_locked_out(view, service, service.spec.TaskTemplate):
         return []
     return split_canary_and_stable(view, service, _list_locked_out_tasks(view, service))[0]
 
@@ -77,7 +77,7 @@ def _list_locked_out_tasks(view: View | Transaction, service: Service) -> list[T
     """Return the tasks that have run with a password that their database has since replaced."""
     tasks = [task for task in view.tasks.by(service=service.id) if task.running_ns]
     specs = {task.spec_version: task.spec for task in tasks}
-    versions = {version for version, spec in specs.items() if is_locked_out(view, spec)}
+    versions = {version for version, spec in specs.items() if is_locked_out(view, service, spec)}
     return [task for task in tasks if task.spec_version in versions]
 
 

@@ -2,17 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
+
 from manager.orchestrator.core.database_passwords import (
     changes_client_password,
     lacks_password,
+    list_databases,
+    list_password_ids,
     list_password_variables,
+    with_newest_versions,
 )
 from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.spec_versions import with_version_ids
+from manager.secrets.core.usage import list_services_using
+from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.replication import has_postgres_members
+from manager.state.queries.secret_versions import is_older_version, list_older_versions
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.variables import read_content, read_variables
+from skep.api.behavior_changes.v0_6 import CARRIED_PASSWORDS
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import MEMBER_COUNT, MEMBER_SECRET
 from skep.api.reasons.tasks import TaskReason
@@ -54,18 +70,67 @@ def check_member_secret(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> 
         )
 
 
-def list_rotation_warnings(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Return the warning for a database that gets another password."""
+def list_rotation_warnings(tx: Transaction, old: Service, new: ServiceSpec) -> list[str]:
+    """Return the warning for a database whose new password the user must set."""
     database = find_database(new.TaskTemplate, new.Labels)
     if database is None or not database.passwords:
         return []
-    if not changes_client_password(tx, old.TaskTemplate, new.TaskTemplate):
-        return []
     if database.sets_passwords or database.recipe.changed_by == "restart":
-        advice = "also update any clients that get the password from elsewhere"
-    else:
-        advice = "Skep only checks this password, so it must be changed in the server first"
-    return [f"the database {new.Name} restarts with the new password: {advice}"]
+        return []
+    if not changes_client_password(tx, old, old.spec.TaskTemplate, new.TaskTemplate):
+        return []
+    return [
+        f"the database {new.Name} restarts with the new password: Skep only checks this password, "
+        "so it must be changed in the server first"
+    ]
+
+
+def list_databases_reading(state: View | Transaction, ids: Set[str]) -> list[Service]:
+    """Return the declared databases that may take a password from one of these versions."""
+    return [
+        service
+        for service in list_services_using(state, ids)
+        if not ids.isdisjoint(list_password_ids(service.spec.TaskTemplate, service.spec.Labels))
+    ]
+
+
+def list_neighbors(state: View | Transaction, service: Service) -> list[Service]:
+    """Return the services of a service's stack, or all that have no stack, sorted by name."""
+    owner = get_owner(service)
+    neighbors = (s for s in state.services.scan() if get_owner(s) == owner and not s.is_removed)
+    return sorted(neighbors, key=lambda neighbor: neighbor.spec.Name)
+
+
+def list_carrying_secrets(state: View | Transaction, version: Secret | Config) -> list[Secret]:
+    """Return the current secrets with a copy of a password that a current version supplies."""
+    name = version.spec.Name
+    older = (*list_older_versions(state.secrets, name), *list_older_versions(state.configs, name))
+    secrets: dict[str, Secret] = {}
+    for database in list_databases_reading(state, {version.id, *(other.id for other in older)}):
+        if keeps_old_behavior(state, database.spec, CARRIED_PASSWORDS):
+            continue
+        specs = [with_newest_versions(state, s.spec) for s in list_neighbors(state, database)]
+        search = PasswordSearch(state, specs)
+        for account in list_accounts(state, with_newest_versions(state, database.spec)).values():
+            secrets |= {secret.id: secret for secret in search.list_secrets(specs, account)}
+    return [s for s in secrets.values() if s.id != version.id and not is_older_version(s)]
+
+
+def check_rollback_alone(tx: Transaction, current: Secret, target: Secret) -> None:
+    """Reject the rollback of a copy to a database's former password. Errors: Conflict."""
+    for client in list_services_using(tx, [current.id]):
+        earlier = with_version_ids(client.spec, {current.id: target.id})
+        for database in list_databases(tx, client):
+            spec = database.spec
+            search = PasswordSearch(tx, [spec])
+            if keeps_old_behavior(tx, spec, CARRIED_PASSWORDS):
+                continue
+            for name, account in search.iter_former_accounts(spec):
+                if name != current.spec.Name and target in search.list_secrets([earlier], account):
+                    raise Conflict(
+                        f"that version of secret {current.spec.Name} has a former password of "
+                        f"{spec.Name}: `skep secret rollback {name}` returns both to it"
+                    )
 
 
 def is_refusing_password(tx: Transaction, service: Service) -> bool:

@@ -6,7 +6,7 @@ forever: an update that makes no progress counts as halted.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -36,7 +36,7 @@ from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.rollouts.core.waits import describe_with_wait
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.state.core.query import View
-from manager.state.core.secret_references import references_any
+from manager.state.core.secret_references import list_secret_and_config_ids, references_any
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -50,7 +50,11 @@ from manager.state.queries.rollouts import (
     service_at_revision,
     stable_service,
 )
-from manager.state.queries.secret_versions import get_current_since_ns
+from manager.state.queries.secret_versions import (
+    get_current_since_ns,
+    get_original_name,
+    list_stored_versions,
+)
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
@@ -67,15 +71,15 @@ _FAILED_STATES: Final = (RotationState.HALTED, RotationState.ROLLED_BACK)
 
 
 def assess_rotation(
-    view: View, version_id: str, other_ids: Collection[str], now_ns: int
+    view: View, version_ids: Sequence[str], other_ids: Collection[str], now_ns: int
 ) -> list[ServiceRotation]:
-    """Return each service's progress towards a version. `other_ids` are the other versions."""
-    all_ids = {version_id, *other_ids}
+    """Return each service's progress towards versions. `other_ids` are their other versions."""
+    all_ids = {*version_ids, *other_ids}
     services = sorted(list_services_using(view, all_ids), key=lambda service: service.spec.Name)
     services = [
         s for s in services if s.job is None and references_any(s.spec.TaskTemplate, all_ids)
     ]
-    pairs = [(s, _assess_service(view, s, version_id, set(other_ids), now_ns)) for s in services]
+    pairs = [(s, _assess_service(view, s, version_ids, set(other_ids), now_ns)) for s in services]
     failed_ids = {service.id for service, rotation in pairs if rotation.State in _FAILED_STATES}
     return [
         replace(rotation, State=RotationState.HALTED)
@@ -86,8 +90,9 @@ def assess_rotation(
 
 
 def _assess_service(
-    view: View, service: Service, version_id: str, other_ids: set[str], now_ns: int
+    view: View, service: Service, version_ids: Sequence[str], other_ids: set[str], now_ns: int
 ) -> ServiceRotation:
+    version_id = _choose_version(view, service, version_ids)
     tasks = [task for task in view.tasks.by(service=service.id) if _is_relevant(view, task)]
     state, message = _compute_state(view, service, tasks, other_ids, now_ns)
     if state is RotationState.DONE and (abort := _find_abort(view, service, version_id)):
@@ -105,8 +110,17 @@ def _assess_service(
         or (previous is not None and references_any(previous.TaskTemplate, other_ids))
         or (is_password and state is not RotationState.DONE),
         IsRefused=_has_refused_password(tasks, other_ids),
-        IsLockedOut=state in _FAILED_STATES and _has_locked_out_task(view, tasks, other_ids),
+        IsLockedOut=state in _FAILED_STATES
+        and _has_locked_out_task(view, service, tasks, other_ids),
     )
+
+
+def _choose_version(view: View, service: Service, version_ids: Sequence[str]) -> str:
+    """Return the first of these versions whose secret or config a service uses."""
+    used = list_stored_versions(view, list_secret_and_config_ids(service.spec.TaskTemplate))
+    names = {*map(get_original_name, used)}
+    versions = list_stored_versions(view, version_ids)
+    return next((v.id for v in versions if get_original_name(v) in names), version_ids[0])
 
 
 def _find_abort(view: View, service: Service, version_id: str) -> str:
@@ -141,9 +155,11 @@ def _describe_failed_try(view: View, service: Service, version_id: str) -> str:
     return f"rotation rolled back {describe_failure(max(failed, key=task_order))}"
 
 
-def _has_locked_out_task(view: View, tasks: list[Task], other_ids: set[str]) -> bool:
+def _has_locked_out_task(
+    view: View, service: Service, tasks: list[Task], other_ids: set[str]
+) -> bool:
     old = {t.spec_version: t.spec for t in tasks if references_any(t.spec, other_ids)}
-    return any(is_locked_out(view, spec) for spec in old.values())
+    return any(is_locked_out(view, service, spec) for spec in old.values())
 
 
 def _has_refused_password(tasks: list[Task], other_ids: set[str]) -> bool:

@@ -8,6 +8,7 @@ from manager.releases.judge import Ruling, judge
 from manager.releases.policies import RESULT
 from manager.releases.requests import START_TOLERANCE_NS, count_requests_after, find_present_problem
 from manager.reporting.traffic_verdicts import TrafficVerdicts
+from manager.secrets.core.password_rotation import list_carrying_secrets
 from manager.state.core.query import View
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
@@ -22,8 +23,9 @@ def assess_requests(
 ) -> RotationErrors:
     """Return the services whose errors began with a rotation, and have outlasted it."""
     since_ns = get_current_since_ns(version)
+    ids = [version.id, *(secret.id for secret in list_carrying_secrets(view, version))]
     end_times_ns: dict[str, int] = {}
-    for task in filter(is_target, view.tasks.by(content=version.id)):
+    for task in filter(is_target, (t for id_ in ids for t in view.tasks.by(content=id_))):
         if (ready_ns := get_ready_ns(task)) >= since_ns:
             end_times_ns[task.service_id] = max(ready_ns, end_times_ns.get(task.service_id, 0))
     failing, is_undecided = [], False

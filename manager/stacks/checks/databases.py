@@ -21,6 +21,7 @@ from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image
@@ -116,8 +117,7 @@ def _iter_database_hazards(
     elif _REDIS.search(f"{change.identity} {_join_command(new)}"):
         yield from _iter_redis_hazards(old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
-    unproven = [name for name in adopted if not _is_in_use(comparison, old, name, after[name])]
-    if unproven and not list_managed_passwords(old):
+    if not list_managed_passwords(old) and (unproven := _list_unproven(comparison, new, adopted)):
         yield Remark.hazard(
             HazardKind.CREDENTIAL,
             f"service {new.Name}",
@@ -144,17 +144,26 @@ def _iter_database_hazards(
         ).as_blocking(*names, _digest_values(tx, new, names))
 
 
-def _is_in_use(comparison: Comparison, database: ServiceSpec, variable: str, password: str) -> bool:
-    """Return whether a serving client has a password, which the server must then accept."""
+def _list_unproven(comparison: Comparison, database: ServiceSpec, names: list[str]) -> list[str]:
+    """Return the passwords that no serving client has, so that the server may not accept them."""
     tx = comparison.tx
-    return comparison.rules.warns_only_of_facts and any(
-        # A client may share the database's env file without using that variable.
-        has_password(tx, spec, password, except_in=variable)
-        and (client := tx.services.find(name=name)) is not None
-        and any(iter_serving_tasks(tx, client))
+    clients = [
+        spec
         for name, spec in comparison.before.items()
-        if name != database.Name
-    )
+        if name != database.Name and comparison.rules.warns_only_of_facts
+        if (client := tx.services.find(name=name)) and any(iter_serving_tasks(tx, client))
+    ]
+    search, accounts = PasswordSearch(tx, [database]), list_accounts(tx, database)
+
+    def is_used_by(spec: ServiceSpec, variable: str) -> bool:
+        account = accounts[variable]
+        # A client may share the database's env file without using that variable.
+        return has_password(tx, spec, account.password, except_in=variable) or any(
+            copy.is_certain and copy.variable != variable
+            for copy in search.find_copies(spec, account)
+        )
+
+    return [name for name in names if not any(is_used_by(spec, name) for spec in clients)]
 
 
 def check_storage(comparison: Comparison) -> Iterator[Remark]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.checks.databases import DatabaseChange, compare_databases, has_password
 from manager.stacks.core.dependency_graph import build_graph, order_steps
@@ -12,7 +13,10 @@ from manager.stacks.core.remarks import Remark
 from manager.stacks.credentials.unfinished import replaces_credentials
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep
+from manager.state.queries.password_copies import PasswordCopy, PasswordSearch
+from skep.api.password_places import Account
 from skep.api.types.hazards import HazardKind
+from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployPhase
 
 
@@ -20,7 +24,7 @@ def check_clients(comparison: Comparison) -> Iterator[Remark]:
     """Name the clients that lack a database's new password, for good or for a while."""
     before, after = comparison.before, comparison.after
     changes = _map_password_changes(comparison.tx, before, after)
-    yield from _iter_lockout_hazards(comparison.tx, changes, after)
+    yield from _iter_lockout_hazards(comparison, changes)
     declared = [name for name, change in changes.items() if change.passwords]
     databases = changes if comparison.rules.keeps_variables else declared
     in_rollout = [change.Name for change in comparison.changes if change.Strategy]
@@ -29,6 +33,50 @@ def check_clients(comparison: Comparison) -> Iterator[Remark]:
         changed = after.keys() & {c.Name for c in comparison.changes if c.Kind == "service"}
         steps = order_steps(build_graph(comparison.stack, [*after.values()]), changed)
         yield from _iter_migration_hazards(before, after, declared, steps)
+
+
+def check_copies(comparison: Comparison) -> Iterator[Remark]:
+    """Block a change that leaves a service with a password that its database has replaced."""
+    if not comparison.rules.searches_passwords:
+        return
+    tx, before, after = comparison.tx, comparison.before, comparison.after
+    search = PasswordSearch(tx, after.values())
+    for database in sorted(before.keys() & after.keys()):
+        if not list_password_variables(after[database]):
+            continue
+        change = compare_databases(tx, before[database], after[database])
+        replaced = search.list_replaced_accounts(before[database]).values() if change else ()
+        earlier = [account for _, account in search.iter_former_accounts(after[database])]
+        for name, spec in sorted(after.items()):
+            copies = [copy for account in replaced for copy in search.find_copies(spec, account)]
+            if spec != before.get(name):
+                copies += _list_returning_copies(search, before.get(name), spec, earlier)
+            if copies:
+                yield _describe_copies(database, name, copies)
+
+
+def _list_returning_copies(
+    search: PasswordSearch, old: ServiceSpec | None, new: ServiceSpec, accounts: Iterable[Account]
+) -> list[PasswordCopy]:
+    """Return the copies of earlier passwords that a service gains, as from an outdated file."""
+    return [
+        copy
+        for account in accounts
+        for copy in search.find_copies(new, account)
+        if copy.is_certain and (old is None or copy not in search.find_copies(old, account))
+    ]
+
+
+def _describe_copies(database: str, service: str, copies: Collection[PasswordCopy]) -> Remark:
+    titles = sorted({copy.title for copy in copies})
+    verb = "has" if any(copy.is_certain for copy in copies) else "may have"
+    return Remark.hazard(
+        HazardKind.CREDENTIAL,
+        f"service {service}",
+        f"it {verb} a former password of {database} in {', '.join(titles)}, and cannot log in "
+        "with that",
+        "put the new password there too",
+    ).as_blocking(database, *titles)
 
 
 def list_manual_password_changes(comparison: Comparison) -> list[str]:
@@ -90,9 +138,12 @@ def _iter_migration_hazards(
 
 
 def _iter_lockout_hazards(
-    tx: Transaction, changes: Mapping[str, DatabaseChange], after: Specs
+    comparison: Comparison, changes: Mapping[str, DatabaseChange]
 ) -> Iterator[Remark]:
     """Name each password that a recipe changes. It blocks if a service keeps the former value."""
+    if comparison.rules.searches_passwords:  # `check_copies` names the services instead
+        return
+    tx, after = comparison.tx, comparison.after
     for database, change in changes.items():
         for variable in change.passwords:
             former = change.before.get(variable, "")

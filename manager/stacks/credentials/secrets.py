@@ -33,12 +33,14 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.state.queries.image_registry import get_registry
+from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_number,
     get_original_name,
     list_older_versions,
 )
+from manager.state.queries.stacks import list_services
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
@@ -141,7 +143,11 @@ def add_secret_hazard(
                 f"its rotation has failed: it returns to the value of version {earlier_version}"
             )
         _add_hazard(changeset, f"secret {name}", message, remedy)
-    elif not _is_read_by_gateway_only(tx, current) and not _is_database_password(tx, current):
+    elif not (
+        _is_read_by_gateway_only(tx, current)
+        or _is_database_password(tx, current)
+        or _changes_only_copies(changeset, current, new.spec.Data)
+    ):
         changeset.remarks.append(_describe_new_value(changeset, current, new))
 
 
@@ -211,6 +217,27 @@ def _is_database_password(tx: Transaction, current: Secret) -> bool:
     specs = (s.spec for s in _list_consumers(tx, current) if list_managed_passwords(s.spec))
     is_source = any(current.id in list_password_ids(s.TaskTemplate, s.Labels) for s in specs)
     return is_source and not is_env_file(tx, current)
+
+
+def _changes_only_copies(changeset: Changeset, current: Secret, data: bytes) -> bool:
+    """Return whether all changes of a secret are in the places of passwords that Skep sets."""
+    tx = changeset.tx
+    if not changeset.rules.searches_passwords:
+        return False
+    specs = [service.spec for service in list_services(tx, changeset.stack)]
+    search, consumers = PasswordSearch(tx, specs), _list_consumers(tx, current)
+    variables = {name for s in consumers for name in list_managed_passwords(s.spec)}
+    variables |= {
+        copy.variable
+        for database in filter(list_managed_passwords, specs)
+        for account in list_accounts(tx, database).values()
+        for consumer in consumers
+        for copy in search.find_copies(consumer.spec, account)
+        if copy.is_certain and copy.source and copy.source.id == current.id
+    }
+    is_whole = "" in variables  # a copy outside an env file has no variable
+    changed = list_changed_variables(current.spec.Data, data) if is_env_file(tx, current) else []
+    return is_whole or (bool(changed) and variables.issuperset(changed))
 
 
 def is_env_file(tx: Transaction, current: Secret) -> bool:

@@ -192,11 +192,11 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "FilesystemChange": classify(Path=LOGS),
     },
     "skep.api.types.contents": {
-        "RotateResponse": classify("ID Services Jobs AlreadyRefusing", Warnings=MESSAGE),
+        "RotateResponse": classify("ID Services Jobs AlreadyRefusing ChangedSecrets", Warnings=MESSAGE),
         "RevokedVersion": classify("Name"),
         "RevokeResponse": classify("Variables", Warnings=MESSAGE),
         "PlannedUpdate": classify("Service Strategy"),
-        "RotationPlan": classify(Warnings=MESSAGE),
+        "RotationPlan": classify("ChangedSecrets", Warnings=MESSAGE),
         "ServiceRotation": classify("Service", Message=MESSAGE),
         "HistoryEntry": classify("ID CreatedAt ExpiresAt Author UsedBy KeptFor", SyncProblem=MESSAGE),
         "VersionUse": classify("Name ID Service Use Task Node State"),

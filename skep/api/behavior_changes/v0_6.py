@@ -167,6 +167,17 @@ FAILED_ROLLBACK_TARGETS: Final = _gated(
     "is refused, and names the versions to choose from",
     affects=services(predicates.has_secrets_or_configs),
 )
+CARRIED_PASSWORDS: Final = _gated(
+    "the rotation of a declared database's password, if its stack has a copy, as in a URL",
+    "leaves the copy, and locks its service out",
+    "changes that secret too and updates its service after the database, or is refused",
+    affects=services(predicates.has_database_recipe),
+)
+PASSWORD_COPIES: Final = _stack_default(
+    "a plan that leaves a service with a declared database's former password",
+    "stops only if the password changes, and is a whole value or stands in a URL",
+    "also stops for one in a file or a command, and for one that returns",
+)
 LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
     "the abort of a rollout whose canary has traffic, while no old task serves",
     "stops the canary's tasks at once",

@@ -42,6 +42,8 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     Unchanged: the newest version already had this content.
     AlreadyRefusing: the databases among Services that refused their passwords before this change;
         omitted if there are none.
+    ChangedSecrets: the other secrets that get a new version, since they have a copy of a
+        database's password; omitted if there are none.
     SkipsCanary: confirms the request's SkipCanary, which a leader before 0.6.0 ignores.
     """
 
@@ -53,6 +55,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     Unchanged: bool = False
     Warnings: list[str] = []
     AlreadyRefusing: list[str] | UnsetType = UNSET
+    ChangedSecrets: list[str] | UnsetType = UNSET
     SkipsCanary: bool | UnsetType = UNSET
 
 
@@ -115,6 +118,7 @@ class RotationPlan(Struct, frozen=True, kw_only=True):
     Unchanged: bool
     Updates: list[PlannedUpdate]
     Warnings: list[str]
+    ChangedSecrets: list[str] | UnsetType = UNSET
 
 
 class RotationState(StrEnum):

@@ -1,7 +1,6 @@
 """Keycloak, a login server. It starts slowly, has a second port for health, and clusters."""
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 
 _USERS = "/admin/realms/master/users"
@@ -12,7 +11,6 @@ class Keycloak(Application):
     secrets = {"db_user": "keycloak", "db_password": "{password}", "admin_secret": ADMIN_PASSWORD}
     new_secret = ("admin_secret", "a-secret-that-only-a-first-start-stores")
     wrong_secret = ("db_user", "mistyped")
-    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, _project):
         """Log in once; the first start has created the admin's client."""

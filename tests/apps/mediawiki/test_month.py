@@ -1,7 +1,6 @@
 """MediaWiki. It has a job runner, forces HTTPS, and its migration breaks the older version."""
 
 from tests.apps.application import Application
-from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 
 _PAGES = "/rest.php/v1/page"
@@ -19,7 +18,6 @@ class MediaWiki(Application):
     new_secret = ("secret_key", "second-secret-key")
     wrong_secret = ("db_user", "mistyped")
     reads_newer_schema = False
-    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, _project):
         """Write a first page; the job `migrate` has installed the wiki."""

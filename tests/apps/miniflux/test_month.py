@@ -1,10 +1,6 @@
 """Miniflux, a feed reader. It exits without its database, and has the password in a URL."""
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import (
-    URL_IS_NOT_ROTATED,
-    WARNING_IS_UNCHECKED,
-)
 from tests.apps.runner import MonthTests
 from tests.apps.site import encode_login
 
@@ -20,10 +16,6 @@ class Miniflux(Application):
     new_secret = ("metrics_password", "second-password-of-prometheus")
     wrong_secret = ("database_url", "postgres://miniflux:mistyped@db/miniflux?sslmode=disable")
     reads_newer_schema = False
-    faults = {
-        "new_password": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
-        "new_password_in_canary": (URL_IS_NOT_ROTATED, WARNING_IS_UNCHECKED),
-    }
 
     def set_up(self, site, _project):
         key = site.post(

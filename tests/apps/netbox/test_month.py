@@ -3,7 +3,6 @@
 import time
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 from tests.apps.site import RequestError
 
@@ -17,7 +16,6 @@ class NetBox(Application):
     new_secret = ("secret_key", "n" * 50)
     wrong_secret = ("secret_key", "too short")
     needs_worker, first_deadline = True, "30m"
-    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, project):
         project.execute(

@@ -5,7 +5,6 @@ import json
 from wsproto import ConnectionType, WSConnection, events
 
 from tests.apps.application import Application
-from tests.apps.faults import URL_IS_NOT_ROTATED
 from tests.apps.runner import MonthTests
 
 _NOTES = "/parse/classes/Note"
@@ -21,10 +20,6 @@ class ParseServer(Application):
     }
     new_secret = ("master_key", "second-master-key")
     wrong_secret = ("database_url", "mongodb://root:mistyped@db/parse?authSource=admin")
-    faults = {
-        "new_password": (URL_IS_NOT_ROTATED,),
-        "new_password_in_canary": (URL_IS_NOT_ROTATED,),
-    }
 
     def set_up(self, site, _project):
         """Create the class, which its first object does."""

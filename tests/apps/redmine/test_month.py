@@ -1,7 +1,6 @@
 """Redmine, an issue tracker. As in its image's example, it has no `depends_on`, and restarts."""
 
 from tests.apps.application import Application
-from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 
 _SET_UP = (
@@ -15,7 +14,6 @@ class Redmine(Application):
     secrets = {"db_name": "redmine", "db_password": "{password}", "secret_key": "first-secret-key"}
     new_secret = ("secret_key", "second-secret-key")
     wrong_secret = ("db_name", "mistyped")
-    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, project):
         key = project.execute(f"/entrypoint.sh bin/rails runner '{_SET_UP}'").split()[-1]

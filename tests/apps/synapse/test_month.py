@@ -1,7 +1,6 @@
 """Synapse, a Matrix server. It demands the collation C, keeps uploads, and holds long polls."""
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import WARNING_IS_UNCHECKED
 from tests.apps.runner import MonthTests
 
 _CLIENT = "/_matrix/client/v3"
@@ -16,7 +15,6 @@ class Synapse(Application):
     }
     new_secret = ("registration_secret", "second-registration-secret")
     wrong_secret = ("signing_key", "not a key")
-    faults = {"new_password": (WARNING_IS_UNCHECKED,)}
 
     def set_up(self, site, project):
         project.execute(

@@ -3,7 +3,6 @@
 from urllib.parse import urlencode, urlsplit
 
 from tests.apps.application import ADMIN_PASSWORD, Application
-from tests.apps.faults import PASSWORD_WARNINGS
 from tests.apps.runner import MonthTests
 from tests.apps.site import encode_login, encode_upload
 
@@ -24,7 +23,6 @@ class WordPress(Application):
     }
     new_secret = ("auth_key", "second-key-for-cookies")
     wrong_secret = ("db_user", "mistyped")
-    faults = PASSWORD_WARNINGS
 
     def set_up(self, site, project):
         form = {"weblog_title": "Notes", "user_name": "admin", "admin_email": "admin@example.com"}

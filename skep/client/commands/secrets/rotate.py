@@ -179,6 +179,7 @@ def _print_and_wait(
 ) -> int:
     """Print the services that receive the new version, and wait for their updates."""
     lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
+    lines += [f"{name} has the password, and changes too." for name in result.ChangedSecrets or ()]
     lines += _describe_jobs(result)
     print_object(args, result, result.Services if args.quiet else lines)
     print_warnings(result.Warnings)
@@ -194,6 +195,7 @@ def _describe_jobs(result: RotateResponse) -> list[str]:
 def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
     outcome = "already has this content, as" if plan.Unchanged else "would get"
     lines = [f"{args.name} {outcome} version {plan.Version}."]
+    lines += [f"{n} has the password, and would change too." for n in plan.ChangedSecrets or ()]
     lines += [*map(_format_update, plan.Updates)] or ["No service would be updated."]
     print_object(args, plan, [update.Service for update in plan.Updates] if args.quiet else lines)
     print_warnings(plan.Warnings)

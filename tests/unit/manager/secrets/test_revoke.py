@@ -145,8 +145,11 @@ def test_revocation_can_be_repeated_but_needs_a_known_version(teams):
 
 
 def set_variable(teams, name, value):
-    rotation = prepare_variable_rotation("shop_key", name, ContentVersion(Data=value), "")
-    teams.call(teams.env_of("alice").store.update(rotation))
+    env = teams.env_of("alice")
+    rotation = prepare_variable_rotation(
+        "shop_key", name, ContentVersion(Data=value), "", env.rights
+    )
+    teams.call(env.store.update(rotation))
 
 
 def test_all_files_with_a_leaked_variable_are_erased_and_its_neighbours_stay_usable(teams):

@@ -56,7 +56,7 @@ WRAPPED = replace(OFFICIAL, Entrypoint=("/wrapper.sh",))
 def test_clients_get_a_rotated_password_after_the_server(shop, options):
     deploy_slow_database(shop, release(b"old", **options))
 
-    assert "shop_db restarts with the new password" in rotate(shop, b"new").Warnings[0]
+    assert rotate(shop, b"new").Warnings == []
 
     shop.wait(40)
     assert (list_keys(shop, "web"), list_states(shop)) == ([b"old"], [R.UPDATING] * 2)
@@ -290,7 +290,7 @@ def test_password_that_no_server_can_take_is_refused(shop, key):
     [
         (release_with(*MONGO), release_with(*MONGO, b"new"), "in the database first"),
         (release(b"old", kind="", Secrets=[]), release(b"old", Secrets=[]), "manual change"),
-        (release(b"old"), release(b"new", Env=["URL=pg://postgres:old@db"]), "to shop_web too"),
+        (release(b"old"), release(b"new", Env=["URL=pg://postgres:old@db"]), "variable URL"),
         (release(b"old"), release(b"new", client_labels=CANARY), "--skip-canary"),
     ],
 )

@@ -45,7 +45,11 @@ def shop():
 
 def rotate(shop, variable, value):
     version = ContentVersion(Data=value.encode())
-    shop.call(shop.env.store.update(prepare_variable_rotation("shop_key", variable, version, "")))
+    shop.call(
+        shop.env.store.update(
+            prepare_variable_rotation("shop_key", variable, version, "", shop.env.rights)
+        )
+    )
     shop.wait(60)
 
 

@@ -199,7 +199,9 @@ def test_routes_of_secrets_refuse_a_sealed_line(shop):
         create_object(env, SECRET, SecretSpec(Name="copy", Data=data)),
         update_secret_or_config(env, SECRET, "shop_key", version, update, SYSTEM),
         rotate_secret_or_config(env, SECRET, "shop_key", b"A=" + data, SYSTEM),
-        env.store.update(prepare_variable_rotation("shop_key", "A", ContentVersion(Data=data), "")),
+        env.store.update(
+            prepare_variable_rotation("shop_key", "A", ContentVersion(Data=data), "", env.rights)
+        ),
     ):
         with refused("the content is sealed"):
             shop.call(request)
