@@ -7,6 +7,7 @@ again, so a secret that a user has edited since keeps that edit.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import product
 from typing import NamedTuple
@@ -39,6 +40,7 @@ from manager.state.queries.password_copies import PasswordCopy, PasswordSearch
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import (
     get_original_name,
+    is_older_version,
     list_stored_versions,
     list_versions,
 )
@@ -138,6 +140,8 @@ class _Carrier:
             for copy in search.find_copies(spec, account):
                 verb = "has" if copy.is_certain else "may have"
                 problem = f"service {spec.Name} {verb} the password of {database.spec.Name}"
+                if is_enforced and self._undo(search, database, spec, copy, account):
+                    continue
                 if not is_enforced or (self.is_rollback and not copy.is_certain):
                     self.warnings.append(f"{problem} in {copy.title}, which does not change")
                 elif obstacle := self._change(search, database, spec, copy, account):
@@ -169,6 +173,39 @@ class _Carrier:
         }
         previous = with_version_ids(with_newest_versions(self.tx, database.spec), previous_ids)
         yield from search.list_replaced_accounts(previous).values()
+
+    def _undo(
+        self,
+        search: PasswordSearch,
+        database: Service,
+        spec: ServiceSpec,
+        copy: PasswordCopy,
+        account: Account,
+    ) -> bool:
+        """In a rollback, restore the version from which a rotation has made a copy, if any.
+
+        The former password may need escapes that Skep could not write.
+        """
+        source = copy.source if self.is_rollback else None
+        secret = self.tx.secrets.get(source.id) if source else None
+        if (
+            not (source and secret)
+            or is_older_version(secret)
+            or self._find_obstacle(database, secret)
+        ):
+            return False
+        rotation = replace(
+            account, password=account.replacement, replacement=account.password, is_shared=False
+        )
+        versions = list_versions(self.tx.secrets, secret.spec.Name)[:-1]
+        for older, is_common in product(reversed(versions), (False, True)):
+            with suppress(InvalidArgument):
+                rotation = replace(rotation, is_common=is_common)
+                data = search.rewrite(spec, source, older.spec.Data, rotation)
+                if older.spec.Data != data == secret.spec.Data:
+                    self.data_by_id[secret.id] = older.spec.Data
+                    return True
+        return False
 
     def _change(
         self,

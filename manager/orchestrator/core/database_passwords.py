@@ -126,7 +126,9 @@ def _iter_copies(
     specs = [spec, with_newest_versions(state, spec), database.previous_spec or spec]
     specs += [replace(spec, TaskTemplate=t.spec) for t in state.tasks.by(service=database.id)]
     by_secrets = {(*list_secret_and_config_ids(s.TaskTemplate),): s for s in reversed(specs)}
-    search, holder = PasswordSearch(state, [spec]), replace(client.spec, TaskTemplate=template)
+    declared = state.services.by(label=DATABASE.name)
+    search = PasswordSearch(state, (s.spec for s in declared if get_owner(s) == get_owner(client)))
+    holder = replace(client.spec, TaskTemplate=template)
     accounts = (item for s in by_secrets.values() for item in list_accounts(state, s).items())
     for variable, account in dict.fromkeys(accounts):
         if search.list_secrets([holder], account):

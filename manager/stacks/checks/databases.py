@@ -22,6 +22,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.password_copies import PasswordSearch, list_accounts
+from manager.state.queries.scopes import find_scope, find_stack_scope
+from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image
@@ -148,7 +150,7 @@ def _list_unproven(comparison: Comparison, database: ServiceSpec, names: list[st
     """Return the passwords that no serving client has, so that the server may not accept them."""
     tx = comparison.tx
     clients = [
-        spec
+        hide_foreign_contents(comparison, spec)
         for name, spec in comparison.before.items()
         if name != database.Name and comparison.rules.warns_only_of_facts
         if (client := tx.services.find(name=name)) and any(iter_serving_tasks(tx, client))
@@ -164,6 +166,21 @@ def _list_unproven(comparison: Comparison, database: ServiceSpec, names: list[st
         )
 
     return [name for name in names if not any(is_used_by(spec, name) for spec in clients)]
+
+
+def hide_foreign_contents(comparison: Comparison, spec: ServiceSpec) -> ServiceSpec:
+    """Hide the secrets and configs that the stack's scope may not use, so no plan reveals them."""
+    tx = comparison.tx
+    if (scope := find_stack_scope(tx, comparison.stack)) is None:
+        return spec
+    foreign_ids = [
+        stored.id
+        for stored in list_stored_versions(tx, list_secret_and_config_ids(spec.TaskTemplate))
+        if find_scope(tx, stored) != scope
+        and get_original_name(stored)
+        not in (scope.Secrets if stored.id in tx.secrets else scope.Configs)
+    ]
+    return hide_contents(spec, foreign_ids)
 
 
 def check_storage(comparison: Comparison) -> Iterator[Remark]:

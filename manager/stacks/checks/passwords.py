@@ -6,7 +6,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.stacks.checks.comparison import Comparison
-from manager.stacks.checks.databases import DatabaseChange, compare_databases, has_password
+from manager.stacks.checks.databases import (
+    DatabaseChange,
+    compare_databases,
+    has_password,
+    hide_foreign_contents,
+)
 from manager.stacks.core.dependency_graph import build_graph, order_steps
 from manager.stacks.core.members import Specs
 from manager.stacks.core.remarks import Remark
@@ -48,9 +53,10 @@ def check_copies(comparison: Comparison) -> Iterator[Remark]:
         replaced = search.list_replaced_accounts(before[database]).values() if change else ()
         earlier = [account for _, account in search.iter_former_accounts(after[database])]
         for name, spec in sorted(after.items()):
-            copies = [copy for account in replaced for copy in search.find_copies(spec, account)]
+            visible = hide_foreign_contents(comparison, spec)
+            copies = [copy for account in replaced for copy in search.find_copies(visible, account)]
             if spec != before.get(name):
-                copies += _list_returning_copies(search, before.get(name), spec, earlier)
+                copies += _list_returning_copies(search, before.get(name), visible, earlier)
             if copies:
                 yield _describe_copies(database, name, copies)
 

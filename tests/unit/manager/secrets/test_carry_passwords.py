@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.rotate import plan_rotation, prepare_variable_rotation
+from manager.secrets.rotate import plan_rotation, prepare_variable_rotation, rotate_secret_or_config
 from manager.state.queries.password_copies import LOGINS
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
@@ -23,10 +23,12 @@ from skep.api.types.secrets import FileTarget, SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState as S
 from skep.api.types.stacks import StackDefaults
+from tests.stateful import synced
 from tests.stateful.generated import build_spec
 from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import IN_SHOP, Teams, refused, secret
 from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.secrets.sealed.harness import seal, to_file
 from tests.unit.manager.stacks.databases import (
     FROM_FILE,
     database,
@@ -129,6 +131,17 @@ def test_rollback_keeps_a_later_edit_of_the_url(shop):
     assert read(shop) == OLD_URL.replace(b"/postgres\n", b"/other")
 
 
+@pytest.mark.parametrize(("old", "new"), [(b"first!p@ssword-0123", b"plain"), (OLD, b"app")])
+def test_rollback_restores_a_file_that_a_rotation_could_not_write(shop, old, new):
+    content = b"[database]\npassword = %b\n" % old
+    shop.deploy(release(old, content))
+    rotate(shop, new)
+
+    response = roll_back(shop)
+
+    assert (read(shop), response.Warnings) == (content, [])
+
+
 def test_url_cannot_return_to_a_former_password_alone(shop):
     shop.deploy(release())
     rotate(shop, NEW)
@@ -191,6 +204,23 @@ def test_rotation_is_refused_if_a_copy_cannot_change(shop, spec, reason):
     assert (shop.secrets, OLD.decode() in refusal.value.message) == (before, False)
 
 
+def test_rotation_is_refused_if_a_copy_is_sealed(shop):
+    key, url = (spec := release()).Secrets
+    sealed = to_file(seal(shop, OLD_URL, key="url"), "shop_url", "url")
+    shop.deploy(replace(spec, Secrets=[key, replace(url, Data=b"")]), SealedSecrets=[sealed])
+
+    with pytest.raises(InvalidSpec, match=r"shop_web has .* which is sealed"):
+        rotate(shop, NEW)
+
+
+def test_rotation_is_refused_if_a_driver_supplies_a_copy(shop):
+    shop.deploy(replace(release(), Secrets=[release().Secrets[0], build_spec("shop_url")]))
+    shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_url", OLD_URL, SYSTEM))
+
+    with pytest.raises(InvalidSpec, match=r"shop_web has .* which a driver supplies"):
+        rotate(shop, NEW)
+
+
 def test_rotation_is_refused_while_a_client_has_only_an_older_url(shop):
     shop.deploy(release())
     old = shop.get("web").spec
@@ -251,6 +281,21 @@ def test_new_env_file_with_the_former_url_is_refused(shop):
 
     with pytest.raises(InvalidSpec, match="whose new content still has it"):
         rotate(shop, b"POSTGRES_PASSWORD=new\nURL=" + OLD_URL)
+
+
+@pytest.mark.parametrize("is_url_synced", [False, True])
+def test_password_from_vault_reaches_the_url(shop, is_url_synced):
+    def put(password, url):
+        shop.leader.vault.values[synced.PATH] = {"shop_key": password, "shop_url": url}
+
+    put(OLD.decode(), OLD_URL.decode())
+    url = synced.build_spec("shop_url") if is_url_synced else release().Secrets[1]
+    shop.deploy(replace(release(), Secrets=[synced.build_spec("shop_key"), url]))
+
+    put(NEW.decode(), NEW_URL.decode())
+    shop.wait(synced.INTERVAL_S + 60)
+
+    assert list_running(shop) == [NEW, NEW_URL]
 
 
 def test_renewal_changes_the_url_too(shop):
@@ -357,3 +402,9 @@ def test_refusal_does_not_depend_on_a_secret_that_the_user_may_not_use(teams, da
 
     with refused(r"cannot look for the password of shop_db in service shop_worker, which has a "):
         teams.rotate("alice", "shop_key", NEW)
+
+
+def test_plan_does_not_search_a_secret_outside_the_scope(teams):
+    add_client(teams, "shop_worker", "private", OLD_URL, IN_SHOP)
+
+    assert list_blocking(teams, release(NEW, NEW_URL)) == []

@@ -40,6 +40,13 @@ def test_wait_ends_with_the_result_and_leaves_the_output_as_in_release_0_2(
     assert capsys.readouterr().out == "key has a new version; it goes to web.\n"
 
 
+def test_other_secrets_with_the_password_are_named(capsys):
+    rotated = (200, ROTATED[1] | {"ChangedSecrets": ["url"]})
+
+    assert run_scripted([rotated], "secret", "rotate", "key", "--detach", __file__) == 0
+    assert capsys.readouterr().out.endswith("url has the password, and changes too.\n")
+
+
 @pytest.mark.parametrize(("is_current", "exit_code"), [(True, 1), (False, 3)])
 def test_refused_password_is_rolled_back_unless_another_has_followed(is_current, exit_code, capsys):
     _, refused = status("halted", is_current=is_current)
