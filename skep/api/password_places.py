@@ -13,6 +13,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterator
 from enum import Enum, auto
+from itertools import islice
 from typing import Final, NamedTuple
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
@@ -21,13 +22,17 @@ from msgspec import Struct
 from skep.api.errors import InvalidArgument
 from skep.api.field_changes import is_credential_name
 
-_MAX_OCCURRENCES: Final = 1000
+# The leader searches again for each update, so a text beyond these limits is unclear.
+_MAX_OCCURRENCES: Final = 500
+_MAX_SETTINGS: Final = 100
+_MAX_SETTINGS_LENGTH: Final = 100_000
 _REACH: Final = 200
 """The number of characters on each side of an occurrence that decide what it is."""
 
 _ENCODED_VALUE: Final = re.compile(
     r":\\?/\\?/[^:/@\s]{0,200}:([^@\s/]{1,3000})@|[?&]\w{1,40}=([^&#\s\"']{1,3000})"
 )
+_ALPHANUMERIC: Final = re.compile(r"[A-Za-z0-9]*")
 _WORD_BEFORE: Final = re.compile(r"[\w-]\Z(?<!\\[nt])(?<!%[0-9A-F]{2})(?<![\s\"']-[pa])")
 _WORD_AFTER: Final = re.compile(r"[\w-]")
 _USER_BEFORE: Final = re.compile(r"(?:(?P<url>:\\?/\\?/)|^|[\s\"'=])(?P<user>[^:/@\s\"'=]*):\Z")
@@ -44,6 +49,7 @@ _VALUE_END: Final = re.compile(r"[\s;&,<}\"']")
 _SETTING: Final = re.compile(
     r"(?<![\w.-])([\w.-]++)[\"']?[ \t]*+(?:=>|[=:])[ \t]*+[\"']?(?=([^\s\"';,&:}]{1,200}))"
 )
+_LOGIN_WORD: Final = re.compile(r"(?i)user|uid|host|server|pass|pw")
 _PASSWORD_KEY: Final = re.compile(r"_?(?:pass(?:word|wd|(?![a-z]))|(?<![a-z])pwd?(?![a-z]))")
 _USER_KEY: Final = re.compile(r"_?(?:user(?:_?name)?|uid)$")
 _HOST_KEY: Final = re.compile(r"_?(?:host(?:_?name)?|server)$")
@@ -82,12 +88,12 @@ class Text(NamedTuple):
     """A file or a variable's value.
 
     names:     the variable's name, or all names of the file.
-    settings:  lines of `NAME=value` that the program reads too, which may name its user and host.
+    settings:  the `list_login_settings` of the variables that the program reads too.
     """
 
     content: str
     names: tuple[str, ...]
-    settings: str = ""
+    settings: tuple[tuple[str, str], ...] = ()
 
 
 class Syntax(Enum):
@@ -112,14 +118,18 @@ class Place(NamedTuple):
     key: str = ""
 
 
+def list_login_settings(content: str) -> tuple[tuple[str, str], ...]:
+    """Return the key and value of each setting that may be a user, a host or a password."""
+    matches = (match for match in _SETTING.finditer(content) if _LOGIN_WORD.search(match[1]))
+    return tuple((_normalize(m[1]), m[2]) for m in islice(matches, _MAX_SETTINGS + 1))
+
+
 def find_places(text: Text, account: Account) -> list[Place]:
     """Return the places that have an account's password, or may have it, in their order."""
     content = text.content
-    if not (spans := _find_spans(content, account.password)):
-        return []
-    if len(spans) > _MAX_OCCURRENCES:
+    if (spans := _find_spans(content, account.password)) is None:
         return [Place(0, len(content), Syntax.UNCLEAR)]
-    taken = _find_spans(content, account.replacement)[:_MAX_OCCURRENCES]
+    taken = (spans and _find_spans(content, account.replacement)) or []
     spans = [s for s in spans if not any(start <= s[0] and s[1] <= end for start, end in taken)]
     places = [*filter(None, (_classify(text, start, end, account) for start, end in spans))]
     keyed = [place for place in places if place.key]
@@ -137,11 +147,16 @@ def replace_password(text: Text, account: Account) -> str:
     return "".join([*parts, text.content[position:]])
 
 
-def _find_spans(content: str, password: str) -> list[tuple[int, int]]:
-    """Return the occurrences of a password in any encoding, except those inside a longer word."""
-    if not password:
+def _find_spans(content: str, password: str) -> list[tuple[int, int]] | None:
+    """Return a password's occurrences in any encoding, outside longer words; None for too many."""
+    # Only percent-encoding changes letters and digits.
+    word = max(_ALPHANUMERIC.findall(password), key=len)
+    if not password or (word not in content and "%" not in content):
         return []
-    found = {span for form in _list_forms(password) for span in _iter_spans(content, form)}
+    forms = _list_forms(password)
+    if any(content.count(form) > _MAX_OCCURRENCES for form in forms):
+        return None
+    found = {span for form in forms for span in _iter_spans(content, form)}
     for match in _ENCODED_VALUE.finditer(content) if "%" in content else ():
         group, decode = (1, unquote) if match[1] else (2, unquote_plus)
         if decode(match[group]) == password:
@@ -150,7 +165,7 @@ def _find_spans(content: str, password: str) -> list[tuple[int, int]]:
     for start, end in sorted(found, key=lambda span: (span[0], -span[1])):
         if not spans or start >= spans[-1][1]:
             spans.append((start, end))
-    return spans
+    return spans if len(spans) <= _MAX_OCCURRENCES else None
 
 
 def _iter_spans(content: str, form: str) -> Iterator[tuple[int, int]]:
@@ -240,10 +255,11 @@ def _classify_value(setting: re.Match[str], after: str, place: Place, account: A
 
 def _are_settings_of(account: Account, places: Collection[Place], text: Text) -> bool:
     """Return whether the settings at these places all have the password of this very account."""
-    settings = [
-        (_normalize(key), value)
-        for key, value in _SETTING.findall(f"{text.content}\n{text.settings}")
-    ]
+    if len(text.content) > _MAX_SETTINGS_LENGTH:
+        return False
+    settings = (*list_login_settings(text.content), *text.settings)
+    if len(settings) > _MAX_SETTINGS:
+        return False
     users, hosts = (
         {value for key, value in settings if noun.search(key) and _may_name(account, key, noun)}
         for noun in (_USER_KEY, _HOST_KEY)

@@ -1,4 +1,4 @@
-"""Judge the rotation of a declared database's password before it starts."""
+"""Judge the rotation of a declared database's password, and find the secrets that it concerns."""
 
 from __future__ import annotations
 

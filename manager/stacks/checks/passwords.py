@@ -146,8 +146,8 @@ def _iter_migration_hazards(
 def _iter_lockout_hazards(
     comparison: Comparison, changes: Mapping[str, DatabaseChange]
 ) -> Iterator[Remark]:
-    """Name each password that a recipe changes. It blocks if a service keeps the former value."""
-    if comparison.rules.searches_passwords:  # `check_copies` names the services instead
+    """Name each password that a recipe changes, for the defaults that lack `check_copies`."""
+    if comparison.rules.searches_passwords:
         return
     tx, after = comparison.tx, comparison.after
     for database, change in changes.items():

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
+from itertools import islice
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -32,7 +33,14 @@ from skep.api.labels.secret_variables import (
     find_sources,
     list_sources,
 )
-from skep.api.password_places import Account, Syntax, Text, find_places, replace_password
+from skep.api.password_places import (
+    Account,
+    Syntax,
+    Text,
+    find_places,
+    list_login_settings,
+    replace_password,
+)
 from skep.api.recipes.declared import find_database
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
@@ -64,6 +72,7 @@ LOGINS: Final = {
 }
 """The login of each variable in a recipe's `passwords`."""
 
+_MAX_COPIES_PER_FILE: Final = 20
 _UNCOMMON: Final = re.compile(r".{16,}|(?=.*\d)(?=.*\D).{8,}", re.DOTALL)
 
 
@@ -151,7 +160,7 @@ class PasswordSearch:
         if spec.Name in self._databases:
             return []
         container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
-        settings = "\n".join(container.Env)
+        settings = list_login_settings("\n".join(container.Env))
         test = container.Healthcheck.Test if container.Healthcheck else []
         command = " ".join([*container.Command, *container.Args])
         copies = [
@@ -174,13 +183,16 @@ class PasswordSearch:
         return [*filter(None, map(self._state.secrets.get, dict.fromkeys(ids)))]
 
     def _find_in_files(self, spec: ServiceSpec, account: Account) -> list[PasswordCopy]:
-        return [
-            copy._replace(source=source, variable=variable)
-            for source in list_sources(spec.TaskTemplate)
-            if (stored := self._get(source))
-            for variable, text in self._iter_texts(spec, source, stored.spec.Data)
-            if (copy := _find_copy(f"the {source.kind} {get_original_name(stored)}", text, account))
-        ]
+        copies: list[PasswordCopy] = []
+        for source in list_sources(spec.TaskTemplate):
+            if stored := self._get(source):
+                title = f"the {source.kind} {get_original_name(stored)}"
+                texts = self._iter_texts(spec, source, stored.spec.Data)
+                found = filter(
+                    None, (_find_copy(title, text, account, name) for name, text in texts)
+                )
+                copies += [c._replace(source=source) for c in islice(found, _MAX_COPIES_PER_FILE)]
+        return copies
 
     def rewrite(
         self, spec: ServiceSpec, source: VariableSource, data: bytes, account: Account
@@ -207,7 +219,7 @@ class PasswordSearch:
         if own or source in find_env_files(template, spec.Labels):
             with suppress(InvalidArgument):  # the service's admission reports it
                 variables = parse_env_secret(data)
-                settings = "\n".join([*map("=".join, variables.items()), *env])
+                settings = list_login_settings("\n".join([*map("=".join, variables.items()), *env]))
                 for variable, value in variables.items():
                     if variable not in (own or ()):
                         yield variable, Text(value, (variable,), settings)
@@ -219,7 +231,8 @@ class PasswordSearch:
         for variable, _, path in (entry.partition("=") for entry in env):
             if variable.endswith("_FILE") and find_source(template, path) == source:
                 names.append(variable.removesuffix("_FILE"))
-        yield "", Text(data.decode(errors="surrogateescape"), (*names,), "\n".join(env))
+        content = data.decode(errors="surrogateescape")
+        yield "", Text(content, (*names,), list_login_settings("\n".join(env)))
 
     @cached_property
     def _accounts(self) -> Mapping[str, Mapping[str, Account]]:

@@ -11,7 +11,14 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from skep.api.errors import InvalidArgument
-from skep.api.password_places import Account, Syntax, Text, find_places, replace_password
+from skep.api.password_places import (
+    Account,
+    Syntax,
+    Text,
+    find_places,
+    list_login_settings,
+    replace_password,
+)
 
 STRONG = "first-password-0123"
 
@@ -98,8 +105,9 @@ def test_other_values_are_no_places(text, password):
         (as_file("\0DB_PASSWORD={}"), STRONG),
         (as_file("{}", "admin_password"), STRONG),
         (as_file("{}", "key"), "app"),
-        (Text("{}", ("DB_PASSWORD",), "DB_USER=reader"), STRONG),
-        (as_file("{0} " * 1001), "app"),
+        (Text("{}", ("DB_PASSWORD",), list_login_settings("DB_USER=reader")), STRONG),
+        (as_file("{0} " * 501), "app"),
+        (as_file("DB_PASSWORD={}\n" + "DB_USER=app\n" * 100), STRONG),
     ],
 )
 def test_text_with_an_unclear_place_is_not_changed(text, password):
