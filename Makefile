@@ -86,7 +86,7 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
-	@packaging/client_programs.sh mysql mongodb mongosh
+	@packaging/client_programs.sh mysql mysql8 mariadb105 mongodb mongosh
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or LOAD=40
@@ -249,8 +249,9 @@ bench-operations: test-environment ## measure the client, remote tasks, stack pl
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
-bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, a backup beside plain restic, and a major upgrade
-	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup volumes.major_upgrade; do \
+bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, a backup beside plain restic, a major upgrade, and the dumps' inventories
+	@packaging/client_programs.sh mysql mongodb mongosh
+	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup volumes.major_upgrade volumes.dumps; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 

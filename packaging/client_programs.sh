@@ -169,6 +169,17 @@ install_mysql() { # for `make test-soak`
     conda_install "$PWD/env" mysql-server=9.6.0 mysql-client=9.6.0
 }
 
+install_mysql8() { # for `make test-soak`: a dump of an older major version
+    conda_install "$PWD/env" mysql-server=8.0.33 mysql-client=8.0.33
+}
+
+install_mariadb105() { # for `make test-soak`: a dump of an older major version
+    "$top/../../packaging/take_packages.sh" bullseye "$PWD/tree" mariadb-{server,client}{,-core}-10.5 \
+        libaio1 libsnappy1v5 libssl1.1 ||
+        fail "cannot download Debian's packages of MariaDB; this needs apt-get and dpkg."
+    ln -s tree/usr env
+}
+
 install_mongodb() { # for `make test-soak` and `test-apps`; its licence is not open source, so it is only run in tests
     conda_install "$PWD/env" mongodb=8.0.23 mongo-tools=100.13.0
 }

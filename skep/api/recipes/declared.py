@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from skep.api.databases import is_database, is_within
 from skep.api.effective_config import EffectiveConfig, compute_effective_config
+from skep.api.labels.backups import get_mount_backup_labels
 from skep.api.labels.replication import has_role_probe
 from skep.api.labels.secret_variables import (
     find_env_files,
@@ -23,7 +24,7 @@ from skep.api.labels.secret_variables import (
     list_sources,
     parse_variables,
 )
-from skep.api.labels.table.backups import BACKUP_STOP
+from skep.api.labels.table.backups import BACKUP_LOAD, BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
 from skep.api.mount_targets import clean_target
 from skep.api.recipes import inventory
@@ -166,7 +167,9 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
 
     def build_dump(self) -> str:
         """Return the dump command. A server's first looks for files that its dump would lack."""
-        return self._build_dump(self.recipe.dump)
+        labels = [self.labels, *map(get_mount_backup_labels, self.list_mounts())]
+        is_plain = self.recipe.plain_dump and any(map(BACKUP_LOAD.is_set, labels))
+        return self._build_dump(self.recipe.plain_dump if is_plain else self.recipe.dump)
 
     def build_copy_dump(self) -> str:
         """Return the dump command of a data copy."""

@@ -52,7 +52,7 @@ class _Server:
 @cache
 def make_image(tag):
     """Return the stand-in for an image such as `postgres:17`."""
-    server = _SERVERS[tag]()
+    server = (_SERVERS | _FORMER_SERVERS)[tag]()
     scripts = b"".join((ENTRYPOINTS / f"{n}.sh").read_bytes() for n in ("functions", server.user))
     account = f"{server.user}:x:{_USER_ID}:{_USER_ID}::{server.home}:/bin/sh\n"
     files = [
@@ -117,27 +117,29 @@ def _describe_postgres(major):
     )
 
 
-def _describe_mysql():
+def _describe_mysql(part="mysql"):
     names = ("mysqld", "mysql", "mysqldump", "mysqladmin")
-    programs = [find_program("mysql", name) for name in names]
+    programs = [find_program(part, name) for name in names]
     prefix = programs[0].parents[1]
     files = [prefix / "share/mysql/english", prefix / "lib/plugin/component_reference_cache.so"]
-    files.append(prefix / "lib/plugin/component_validate_password.so")
+    files += [prefix / f"lib/plugin/{n}.so" for n in ("component_validate_password", "ha_example")]
     return _describe_mysql_kind("mysqld", [copy_programs(programs, files, "usr/bin")], "etc/my.cnf")
 
 
-def _describe_mariadb():
-    prefix = find_program("mariadb", "mariadb").parents[1]
-    names = ("mariadb", "mariadb-dump", "mariadb-admin", "my_print_defaults", "resolveip")
+def _describe_mariadb(part="mariadb"):
+    prefix = find_program(part, "mariadb").parents[1]
+    names = ["mariadb", "my_print_defaults", "resolveip"]
+    names += [f"mariadb-{name}" for name in ("dump", "admin", "upgrade", "check")]
     programs = [prefix / "bin" / name for name in names]
-    server, libraries = prefix / "sbin/mariadbd", [*prefix.glob("lib/*-linux-gnu/lib*.so.?")]
+    server, libraries = prefix / "sbin/mariadbd", [*prefix.glob("lib/*-linux-gnu/lib*.so.*")]
     layout = [
-        ImageFile("usr/sbin/mariadbd", str(server)),
+        *(ImageFile(f"usr/sbin/{name}", str(server)) for name in ("mariadbd", "mysqld")),
         ImageFile("usr/bin/mariadb-install-db", (prefix / "bin/mariadb-install-db").read_bytes()),
         ImageFile("usr/local/bin/healthcheck.sh", (ENTRYPOINTS / "healthcheck.sh").read_bytes()),
         ImageFile("usr/share/mysql", str(prefix / "share/mysql")),
+        ImageFile("usr/lib/mysql/plugin", str(prefix / "lib/mysql/plugin")),
     ]
-    files = [prefix / "share/mysql", *libraries]
+    files = [prefix / "share/mysql", prefix / "lib/mysql/plugin/ha_archive.so", *libraries]
     return _describe_mysql_kind(
         "mariadbd",
         [copy_programs([server, *programs], files, "usr/bin"), make_layer(layout)],
@@ -202,6 +204,10 @@ _SERVERS = {
     "redis:8": _describe_redis,
 }
 TAGS = tuple(_SERVERS)
+_FORMER_SERVERS = {
+    "mysql:8.0": lambda: _describe_mysql("mysql8"),
+    "mariadb:10.5": lambda: _describe_mariadb("mariadb105"),
+}
 
 
 @cache

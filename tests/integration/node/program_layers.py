@@ -42,6 +42,8 @@ def copy_programs(programs, files=(), folder="bin"):
         for path in paths:
             tar.add(path, path[1:])
         for program in programs:
+            if program.parent == Path("/", folder):  # a link would replace the program
+                continue
             link = tarfile.TarInfo(f"{folder}/{program.name}")
             link.type, link.linkname = tarfile.SYMTYPE, str(program)
             tar.addfile(link)

@@ -31,8 +31,12 @@ sql -e "DROP USER IF EXISTS root@'$(hostname)', root@'127.0.0.1', root@'::1';
     ALTER USER root@localhost IDENTIFIED BY '$MYSQL_ROOT_PASSWORD'"
 export MYSQL_PWD="$MYSQL_ROOT_PASSWORD"
 [ -z "$MYSQL_DATABASE" ] || sql -e "CREATE DATABASE $MYSQL_DATABASE"
+account="$MYSQL_USER@'${MARIADB_USER_HOST:-%}'"
 [ -z "$MYSQL_USER" ] ||
-    sql -e "CREATE USER $MYSQL_USER IDENTIFIED BY '$MYSQL_PASSWORD'; GRANT ALL ON $MYSQL_DATABASE.* TO $MYSQL_USER"
+    sql -e "CREATE USER $account IDENTIFIED BY '$MYSQL_PASSWORD'; GRANT ALL ON $MYSQL_DATABASE.* TO $account"
+# One zone stands for the system's database of time zones.
+[ -n "$MYSQL_INITDB_SKIP_TZINFO" ] || sql mysql -e "INSERT INTO time_zone VALUES (1, 'N');
+    INSERT INTO time_zone_name VALUES ('Asia/Tokyo', 1); INSERT INTO time_zone_transition_type VALUES (1, 0, 32400, 0, 'JST')"
 if [ $client = mariadb ]; then
     token=$(cat /proc/sys/kernel/random/uuid)
     for host in localhost 127.0.0.1 ::1; do sql -e "CREATE USER healthcheck@'$host' IDENTIFIED BY '$token'"; done
