@@ -73,6 +73,7 @@ class StackRules:
     requires_declared_cleaning = _by_defaults(v0_6.DECLARED_CLEANING)
     stops_other_builds = _by_defaults(v0_6.PROMOTED_BUILD_SETTINGS)
     stops_other_projects = _by_defaults(v0_6.FOREIGN_PROJECTS)
+    stops_unnamed_member_data = _by_defaults(v0_6.UNNAMED_MEMBER_DATA)
     counts_unchanged_commits = _by_defaults(v0_6.UNCHANGED_COMMITS)
     upgrades_databases = _by_defaults(v0_6.MAJOR_VERSIONS)
     refuses_plans_during_deploys = _by_defaults_or_level(v0_4.PLANS_DURING_DEPLOYS)

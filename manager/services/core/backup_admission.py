@@ -213,13 +213,23 @@ def _iter_errors(state: State, settings: BackupSettings, spec: ServiceSpec) -> I
             f"the label {BACKUP_STOP} leaves no task in which {BACKUP_DUMP}, {BACKUP_BEFORE} or "
             f"{BACKUP_AFTER} could run: remove it, or remove the commands"
         )
-    database = find_service_database(state, spec) if is_replication_group(spec) else None
-    if database and settings.stops and (settings.schedule or settings.is_on_deploy):
-        yield (
-            "a replication group cannot be stopped for a backup, and the recipe cannot dump "
-            f"{spec.Name}, since {explain_recipe_stop(database)}: change that, or add the labels "
-            f"{BACKUP_DUMP} and {BACKUP_LOAD}"
+    is_declared_group = is_replication_group(spec) and find_service_database(state, spec)
+    if is_declared_group and settings.stops and (settings.schedule or settings.is_on_deploy):
+        yield explain_group_stop(state, spec)
+
+
+def explain_group_stop(state: State, spec: ServiceSpec) -> str:
+    """Return the refusal of a backup that would stop a replication group, with its cause."""
+    if (database := find_service_database(state, spec)) is None:
+        return (
+            f"{spec.Name} is a replication group, which cannot be stopped for a backup: use a "
+            f"dump or hooks instead of {BACKUP_STOP}"
         )
+    return (
+        "a replication group cannot be stopped for a backup, and the recipe cannot dump "
+        f"{spec.Name}, since {explain_recipe_stop(database)}: change that, or add the labels "
+        f"{BACKUP_DUMP} and {BACKUP_LOAD}"
+    )
 
 
 def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) -> Iterator[str]:

@@ -19,18 +19,22 @@ from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.stacks.progress.availability import iter_serving_tasks
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
+from manager.state.queries.database_versions import find_spec_version
 from manager.state.queries.databases import find_service_database
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.password_copies import PasswordSearch, list_accounts
+from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
-from skep.api.databases import get_program_image
+from skep.api.databases import get_program_image, is_within
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
+from skep.api.recipes.declared import find_database
+from skep.api.recipes.versions import MajorVersion
 from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -44,6 +48,7 @@ _INIT_VARIABLES: Final = {
     re.compile(r"mongo|/data/db"): re.compile(r"MONGO_INITDB_ROOT_(USERNAME|PASSWORD)"),
 }
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
+_NEW_LAYOUT: Final = MajorVersion((18,))  # its image declares /var/lib/postgresql instead
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
 _REDIS: Final = re.compile(r"redis|valkey")
 _OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
@@ -193,6 +198,35 @@ def check_storage(comparison: Comparison) -> Iterator[Remark]:
                 f"its database is at {path}, on no volume, so each restart or backup erases it",
                 "mount a volume there, unless its image declares one",
             )
+
+
+def check_member_storage(comparison: Comparison) -> Iterator[Remark]:
+    """Block a group whose image would keep the data out of the volume that is mounted above it."""
+    for name, new in comparison.after.items():
+        old, path = comparison.before.get(name), _find_hiding_volume(comparison, new)
+        if path and (old is None or _find_hiding_volume(comparison, old) != path):
+            yield build_data_hazard(
+                name,
+                f"its image declares a volume at {path}, so the members keep their data in unnamed "
+                "volumes, which cannot be backed up",
+                f"mount the named volume at {path}",
+            ).as_gated(comparison.rules.stops_unnamed_member_data, path)
+
+
+def _find_hiding_volume(comparison: Comparison, spec: ServiceSpec) -> str:
+    if not has_postgres_members(spec):
+        return ""
+    image = comparison.find_image(spec)
+    if (database := find_database(spec.TaskTemplate, spec.Labels, image)) is None:
+        return ""
+    paths = [*database.config.volumes]
+    # A member's image is unread until it is built, but it is always built on an official one.
+    version = find_spec_version(comparison.tx, database.recipe, spec, image)
+    if not database.config.is_complete and version and version.is_older_than(_NEW_LAYOUT):
+        paths.append(_DEFAULT_PGDATA)
+    innermost = max((p for p in paths if is_within(database.path, p)), key=len, default="")
+    targets = {clean_target(mount.Target) for mount in list_mounts(spec.TaskTemplate)}
+    return "" if innermost in targets else innermost
 
 
 def _find_unmounted_path(comparison: Comparison, spec: ServiceSpec) -> str:

@@ -100,8 +100,8 @@ def _explain_missing_nodes(tx: Transaction, slot: VolumeConsumer) -> str:
         f"failover needs {count} nodes, one for each member, so that a majority survives the loss "
         f"of any node; but {f'only {names}' if names else 'no node'} can run a member"
         f"{describe_architecture(tx, slot)}. A node must be ready and active, run Skep 0.5.0 or "
-        "later, and meet the service's constraints and scope: "
-        "add or activate nodes, or deploy without failover"
+        "later, and meet the service's constraints and scope: add or activate nodes, or deploy "
+        "without failover"
     )
 
 

@@ -79,6 +79,7 @@ CHECKS: Final = (
     _Check(databases.check_files_and_accounts, _REVISION, _When.CHANGED),
     _Check(backups.check_standby_copies, _REVISION, _When.CHANGED),
     _Check(databases.check_storage, _DEPLOY, _When.CHANGED),
+    _Check(databases.check_member_storage, _DEPLOY, _When.CHANGED),
     _Check(passwords.check_copies, _REVISION, _When.CHANGED),
     _Check(passwords.check_clients, _DEPLOY, _When.CHANGED),
     _Check(mounts.check_removals, _DEPLOY, _When.CHANGED),

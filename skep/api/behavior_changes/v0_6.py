@@ -102,6 +102,11 @@ UNAPPLIED_SETTINGS: Final = _gated(
     "warns of `unapplied-settings`, and so exits with 1 under `--strict`",
     affects=no_object,
 )
+UNNAMED_MEMBER_DATA: Final = _stack_default(
+    "a deploy that gives a PostgreSQL group its data in a volume of the image",
+    "has a warning",
+    "has a blocking hazard",
+)
 DATA_ARCHITECTURES: Final = _gated(
     "a new member, a move, or a restore of files of a declared database, on a node with another "
     "processor architecture",

@@ -13,7 +13,11 @@ from manager.data.repositories.core.access import find_settings_repository
 from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import find_volume_member
-from manager.services.core.backup_admission import LIVE_COPY_WARNING, is_database_of
+from manager.services.core.backup_admission import (
+    LIVE_COPY_WARNING,
+    explain_group_stop,
+    is_database_of,
+)
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from manager.state.queries.node_status import get_node_name
@@ -72,10 +76,7 @@ def _check_member(state: State, member: SetMember) -> str:
     ):
         raise Conflict(f"another scope backs up a volume named {name}: use another name")
     if settings.stops and (replica := find_volume_member(state, name, location.owner)):
-        raise Conflict(
-            f"{replica.consumer.name} is a replication group, which cannot be stopped for a "
-            f"backup: use a dump or hooks instead of {BACKUP_STOP}"
-        )
+        raise Conflict(explain_group_stop(state, replica.service.spec))
     if settings.stops and not location.claims:
         raise Conflict(
             f"the label {BACKUP_STOP} needs a volume with a home: run `skep volume adopt {name}`"

@@ -64,9 +64,8 @@ def find_volume_architecture(
 
 def explain_other_architecture(state: State, volume: str, architecture: str, node: Node) -> str:
     """Return why a node must not get files of this architecture; "" if it may."""
-    if architecture in ("", get_architecture(node)) or is_change_disabled(
-        state, DATA_ARCHITECTURES
-    ):
+    fits = architecture in ("", get_architecture(node))
+    if fits or is_change_disabled(state, DATA_ARCHITECTURES):
         return ""
     return (
         f"{node.display_name} is {get_architecture(node)}, but the database's files in {volume} "

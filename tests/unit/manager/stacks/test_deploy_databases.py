@@ -506,3 +506,24 @@ def test_database_on_no_volume_is_a_hazard(shop, folder, count):
     hazards = shop.plan(redis(f"--dir {folder}")).Hazards
 
     assert sum("on no volume" in hazard.Message for hazard in hazards) == count
+
+
+@pytest.mark.parametrize(
+    ("target", "image", "is_named"),
+    [
+        ("/var/lib/postgresql", ImageSettings(IsPartial=True, Base="postgres:17"), True),
+        ("/var/lib/postgresql", ImageSettings(Volumes=(FOLDER,)), True),
+        ("/var/lib/postgresql", ImageSettings(IsPartial=True, Base="postgres:18"), False),
+        ("/var/lib/postgresql", ImageSettings(Volumes=("/var/lib/postgresql",)), False),
+        (FOLDER, ImageSettings(IsPartial=True, Base="postgres:17"), False),
+    ],
+)
+def test_group_whose_image_hides_its_volume_is_a_hazard(shop, target, image, is_named):
+    labels = {"skep.database": "postgres", "skep.stateful": "true"}
+    labels["skep.replication.primary"] = "is-primary"
+    group = app("db", volume("rows-{{.Task.Slot}}", target), count=3, labels=labels)
+    group = with_container(group, Command=["skep-member"])
+
+    hazards = shop.plan(stack(group), Images={"shop_db": image}).Hazards
+
+    assert [bool(h.Name) for h in hazards if "unnamed volumes" in h.Message] == [True] * is_named

@@ -10,6 +10,7 @@ from manager.data.status.core.findings import list_advice
 from manager.data.trials.core.plan import build_trial
 from manager.data.trials.core.task import build_trial_task
 from manager.services.core.backup_admission import check_backup_labels
+from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict
 from skep.api.labels.volume_use import check_volume_labels
@@ -121,3 +122,11 @@ def test_group_takes_no_backup_with_a_stop():
 def test_member_state_needs_a_group():
     with pytest.raises(InvalidSpec, match="needs a replication group"):
         check_volume_labels(app("db", volume("shop_rows", use="member")))
+
+
+@pytest.mark.slow
+def test_refused_backup_of_a_declared_group_gives_the_recipes_reason(groups):
+    groups.run(group({"skep.database": "postgres"}, image="postgres"))
+
+    with pytest.raises(Conflict, match="since it mounts no volume at /var/lib/postgresql/data"):
+        groups.take_backup(build_anonymous_volume_name("shop_db", 1, "/var/lib/data"))

@@ -18,7 +18,12 @@ from skep.api.wire_version import compute_min_version
 from tests.unit.manager.data.backups.world import volume
 from tests.unit.manager.data.snapshots.policies import build_policy
 from tests.unit.manager.data.trials.world import FAILED, plan_restore
-from tests.unit.manager.orchestrator.claims.world import app, change_node_spec, get_homes
+from tests.unit.manager.orchestrator.claims.world import (
+    app,
+    change_node_spec,
+    get_homes,
+    set_architecture,
+)
 
 UNPROVEN = [("warning", "backup-unproven")]
 
@@ -163,6 +168,16 @@ def test_node_without_room_is_no_fault_of_the_backup_and_another_is_tried(world,
 
     assert get_homes(world)["shop_rows"] == first.target_node_id != second.target_node_id
     assert (world.problems, world.task) == (UNPROVEN, None)
+
+
+def test_trial_of_a_databases_files_tries_no_node_of_another_architecture(world):
+    world.errors[steps.FetchSnapshot] = steps.StepEvent(Error="no room", LacksSpace=True)
+    world.run(labels={"skep.database": "mariadb"})
+    home = get_homes(world)["shop_rows"]
+    for node_id in world.agents:
+        set_architecture(world, node_id, "x86_64" if node_id == home else "aarch64")
+
+    assert [world.try_backup().target_node_id for _ in range(2)] == [home, home]
 
 
 def test_trial_frees_the_disk_before_a_restore_fetches(world):

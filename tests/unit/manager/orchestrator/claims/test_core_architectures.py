@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from manager.data.backups.start import back_up_volumes
 from manager.data.moves.start import move_volumes
@@ -11,7 +10,6 @@ from manager.orchestrator.claims.operations import move_claim
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.types.backups import BackupRequest
-from skep.api.types.nodes import Platform
 from skep.api.types.restores import RestorePlan
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import MoveRequest
@@ -26,6 +24,7 @@ from tests.unit.manager.orchestrator.claims.world import (
     get_homes,
     get_pending_reason,
     release_claims,
+    set_architecture,
     volume,
 )
 from tests.unit.manager.stacks.harness import stack
@@ -36,14 +35,6 @@ DECLARED = {"skep.database": "postgres"}
 PGDATA = "/var/lib/postgresql/data"
 ROWS = volume("shop_rows", PGDATA)
 REFUSAL = "host-w2 is arm64, but the database's files in shop_rows are for amd64: only a dump"
-
-
-def set_architecture(world, node_id, name):
-    def change(node):
-        platform = Platform(Architecture=name, OS="linux")
-        return replace(node, description=replace(node.description, Platform=platform))
-
-    world.call(world.leader.change_node(node_id, change))
 
 
 def add_nodes(world, *architectures):

@@ -8,6 +8,7 @@ from manager.inventory.reports import store_report
 from manager.orchestrator.claims.operations import list_claims, release_claim
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.nodes import Platform
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.claims import check_volumes_stay_on_one_node
 from tests.stateful.invariants import live_tasks
@@ -90,3 +91,11 @@ def report_volumes(shop, node_id, *created, **fields):
 def set_availability(shop, node_id, availability):
     change_node_spec(shop, node_id, Availability=availability)
     shop.wait(30)
+
+
+def set_architecture(world, node_id, name):
+    def change(node):
+        platform = Platform(Architecture=name, OS="linux")
+        return replace(node, description=replace(node.description, Platform=platform))
+
+    world.call(world.leader.change_node(node_id, change))

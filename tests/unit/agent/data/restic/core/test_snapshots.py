@@ -80,3 +80,12 @@ def test_only_the_writers_unfinished_snapshots_are_deleted(writer_id, expected):
     found = [FOREIGN, *write_backup("a"), write_backup("b")[0], write_backup("c")[1], *others]
 
     assert snapshots.select_unfinished(found, writer_id) == expected
+
+
+@pytest.mark.parametrize(("dump", "architecture"), [("", "arm64"), ("pg_dumpall", "")])
+def test_only_a_snapshot_of_files_has_an_architecture(dump, architecture):
+    step = replace(STEP, Dump=dump, Architecture="arm64")
+
+    [snapshot] = snapshots.select_complete(write_backup("a", step))
+
+    assert snapshot.Architecture == architecture
