@@ -31,8 +31,7 @@ def test_upgrade_keeps_rows_accounts_and_settings_and_the_old_data_can_return(da
     assert database.query("SHOW work_mem") == ["9MB"]
     database.run("skep exec db psql postgres://reader:of-reader@db/postgres -c 'SELECT 1'")
     assert "which cannot read the files" in database.upgrade(exit_code=1, version=17)
-    assert "it keeps PostgreSQL 18" in database.run("skep rollback --to 1")
-    database.run("skep rollback")
+    assert "it keeps PostgreSQL 18" in database.run("skep rollback")
     database.check_way_back()
 
 
