@@ -1,15 +1,13 @@
 """The steps of a major upgrade, in the phases of a restore.
 
-preparing  rehearse: dump the serving task, load with the new image, and compare
+preparing  rehearse: dump the serving task, load with the new image, compare, and start it
 stopping   the tasks stop, which shuts the clients out
 finishing  dump the private server, load and compare again, and install the volumes
-starting   the service has the new spec; if no task gets healthy, spec and data go back
+starting   the service has the new spec; if it cannot take writes, spec and data go back
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -20,16 +18,19 @@ from manager.data.major_upgrades.core.switch import (
     check_unchanged,
     get_load,
     get_upgrade,
-    has_served,
+    may_have_served,
     switch_service,
 )
 from manager.data.major_upgrades.core.tasks import (
+    Role,
     build_private_server,
     build_probes,
+    build_trial,
     check_timelines,
     get_old_database,
+    get_task_id,
 )
-from manager.data.operations.core.tasks import START_TIMEOUT_S
+from manager.data.major_upgrades.one_offs import run_tasks, stop_task
 from manager.data.operations.driver import OperationRun
 from manager.data.operations.steps import StepFailed
 from manager.data.operations.task_output import read_last_lines
@@ -39,15 +40,12 @@ from manager.data.restores.stage import stage_volumes
 from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
-from manager.orchestrator.core.new_task import with_wire_version
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.targets import is_live_task
 from skep.api.errors import Conflict
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import StageDump, StepDone
+from skep.api.types.volume_steps import ExaminedTask, ExamineTask, StageDump, StepDone
 from skep.process.times import SECOND_NS
 
 # What a rehearsal does not include: the old server's stop and the new one's start.
@@ -64,12 +62,17 @@ class MajorUpgradeDriver(RestoreDriver):
         """Rehearse the load while the old server serves, and say how long the stop will be."""
         if run.operation.rollback_cause:
             await super().prepare(run)
-        elif not get_upgrade(run.operation).stop_s:
+            return
+        if not get_upgrade(run.operation).stop_s:
             if not get_load(run.operation).task_id:
                 await run.update(_begin_rehearsal)
                 await _dump(run, _find_serving_container(run))
             await super().prepare(run)
+            await run.update(_estimate_stop)
+        if not get_upgrade(run.operation).is_rehearsed:
+            await _try_new_server(run)
             await run.update(_end_rehearsal)
+        await stop_task(run, get_task_id(run.operation, Role.TRIAL), "ending the rehearsal")
 
     def on_stop(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         """Check that the server which was rehearsed still has all commits."""
@@ -85,7 +88,7 @@ class MajorUpgradeDriver(RestoreDriver):
             if not get_load(run.operation).task_id:
                 await _dump_privately(run)
             await stage_volumes(run)
-            await _stop_private_server(run)
+            await stop_task(run, get_task_id(run.operation, Role.SERVER), "stopping the old server")
             await super().prepare(run)
             check_unchanged(run.view(), run.operation)
         await super().finish(run)
@@ -102,7 +105,7 @@ class MajorUpgradeDriver(RestoreDriver):
         """Go back to the old version, unless that could lose a write."""
         settled = (
             operation
-            if has_served(tx, operation)
+            if may_have_served(tx, operation)
             else super().on_failed_start(tx, operation, cause)
         )
         if settled.rollback_cause:
@@ -122,21 +125,37 @@ def _begin_rehearsal(tx: Transaction, operation: VolumeOperation) -> VolumeOpera
     return replace(operation, upgrade=replace(get_upgrade(operation), started_ns=tx.now_ns))
 
 
-def _end_rehearsal(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-    """Estimate the stop, and make the load due again."""
-    upgrade, restore = get_upgrade(operation), get_restore(operation)
+def _estimate_stop(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    upgrade = get_upgrade(operation)
     elapsed_s = max(tx.now_ns - upgrade.started_ns, 0) / SECOND_NS
     group_s = _FORMATION_S + _CLONE_SHARE * elapsed_s if operation.group else 0
     stop_s = round(elapsed_s + _RESTART_S + group_s)
+    return replace(operation, upgrade=replace(upgrade, stop_s=stop_s))
+
+
+async def _try_new_server(run: OperationRun) -> None:
+    """Start the new spec on the loaded data. After the switch, a failure may have no way back."""
+    trial = build_trial(run.view(), run.operation, run.store.now_ns())
+    activity = "starting the new server without a network"
+    [trial] = await run_tasks(run, [trial], TaskState.RUNNING, activity)
+    step = ExamineTask(
+        OperationID=run.id, ContainerID=get_container_id(trial), IsServer=True, Queries=[]
+    )
+    await run.step(run.operation.target_node_id, step, ExaminedTask)
+
+
+def _end_rehearsal(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Announce the stop, and make the load due again."""
+    upgrade, restore = get_upgrade(operation), get_restore(operation)
     apply_action(tx, SetDesiredState(get_load(operation).task_id, TaskState.REMOVE))
     volumes = [
         replace(v, load=replace(v.load, task_id=""), is_staged=False) if v.load else v
         for v in restore.volumes
     ]
-    length = f"{stop_s} s" if stop_s < 120 else f"{round(stop_s / 60)} min"
+    length = f"{upgrade.stop_s} s" if upgrade.stop_s < 120 else f"{round(upgrade.stop_s / 60)} min"
     return replace(
         operation,
-        upgrade=replace(upgrade, stop_s=stop_s),
+        upgrade=replace(upgrade, is_rehearsed=True),
         restore=replace(restore, volumes=volumes),
         notes=[*operation.notes, f"the rehearsal has passed, so it now stops for about {length}"],
     )
@@ -166,7 +185,7 @@ async def _dump_privately(run: OperationRun) -> None:
     server = build_private_server(run.view(), run.operation, run.store.now_ns())
     if server.id not in run.view().tasks:
         await _check_group(run)
-    [server] = await _run_tasks(run, [server], TaskState.RUNNING, "starting the old server alone")
+    [server] = await run_tasks(run, [server], TaskState.RUNNING, "starting the old server alone")
     try:
         await _dump(run, get_container_id(server))
     except StepFailed as error:
@@ -177,51 +196,6 @@ async def _dump_privately(run: OperationRun) -> None:
 
 async def _check_group(run: OperationRun) -> None:
     if probes := build_probes(run.view(), run.operation, run.store.now_ns()):
-        probes = await _run_tasks(run, probes, TaskState.COMPLETE, "reading the members' timelines")
+        probes = await run_tasks(run, probes, TaskState.COMPLETE, "reading the members' timelines")
         outputs = {probe.slot: await read_last_lines(run, probe) for probe in probes}
         check_timelines(outputs, get_load(run.operation).slot)
-
-
-async def _run_tasks(
-    run: OperationRun, tasks: Sequence[Task], wanted: TaskState, activity: str
-) -> list[Task]:
-    """Create tasks unless an earlier leader has, and wait for a state. Errors: Conflict."""
-
-    def create(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
-        for task in (task for task in tasks if task.id not in tx.tasks):
-            tx.tasks.create(with_wire_version(tx, task))
-        return operation
-
-    await run.update(create)
-    ids = [task.id for task in tasks]
-    await run.wait_while(partial(_explain_start, ids, wanted, activity), START_TIMEOUT_S)
-    stored = [run.view().tasks.get(id_) for id_ in ids]
-    for task in stored:
-        if task is None or task.status.State is not wanted:
-            await run.keep_output(await read_last_lines(run, task))
-            reason = task and ((task.one_off and task.one_off.stop_reason) or task.status.Err)
-            raise Conflict(f"{activity} has failed: {reason or 'its task has ended'}")
-    return [*filter(None, stored)]
-
-
-def _explain_start(ids: Sequence[str], wanted: TaskState, activity: str, view: View) -> str:
-    for task in filter(None, map(view.tasks.get, ids)):
-        if task.status.State is TaskState.PENDING and task.status.Err:
-            raise Conflict(f"{activity} has failed: {task.status.Err}")
-        if task.status.State < wanted and task.desired_state is TaskState.COMPLETE:
-            return activity
-    return ""
-
-
-async def _stop_private_server(run: OperationRun) -> None:
-    """Stop the private server and wait for it, since a mounted volume cannot be replaced."""
-    server_id = build_private_server(run.view(), run.operation, 0).id
-    await run.store.update(
-        lambda tx: apply_action(tx, SetDesiredState(server_id, TaskState.REMOVE))
-    )
-
-    def explain(view: View) -> str:
-        server = view.tasks.get(server_id)
-        return "stopping the old server" if server and is_live_task(server) else ""
-
-    await run.wait_while(explain, START_TIMEOUT_S)

@@ -175,7 +175,7 @@ def _assess_upgrade(
     if operation is None:
         return replace(progress, message=f"{subject} waits for its turn")
     if operation.phase is not VolumeOperationPhase.FAILED:
-        is_rehearsal = operation.upgrade is not None and not operation.upgrade.stop_s
+        is_rehearsal = operation.upgrade is not None and not operation.upgrade.is_rehearsed
         subject = f"the rehearsal of {subject}" if is_rehearsal else subject
         return replace(progress, message=f"{subject}: {operation.message or 'starting'}")
     if _is_old_server_starting(state, operation, now_ns):

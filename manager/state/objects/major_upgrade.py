@@ -25,7 +25,7 @@ class MajorUpgrade(Struct, frozen=True, kw_only=True):
     old, new:    the service before and after the switch.
     release:     the number of the stack's revision.
     started_ns:  when the rehearsal began.
-    stop_s:      the expected length of the stop; 0 until the rehearsal has passed.
+    stop_s:      the expected length of the stop; 0 until the rehearsal's load has passed.
     """
 
     plan: UpgradePlan
@@ -35,3 +35,4 @@ class MajorUpgrade(Struct, frozen=True, kw_only=True):
     release: int = 0
     started_ns: int = 0
     stop_s: int = 0
+    is_rehearsed: bool = False

@@ -45,12 +45,13 @@ def test_failed_rehearsal_stops_nothing(database):
     assert (database.check_rows(), database.run("skep ps -q db")) == (17, task)
 
 
-def test_server_that_fails_its_health_check_gives_way_to_the_old_one(database):
+def test_server_that_fails_its_health_check_stops_nothing(database):
+    task = database.run("skep ps -q db")
     database.db["healthcheck"] = {"test": "false", "interval": "1s", "start_period": "1s"}
 
-    assert "is back on PostgreSQL 17" in database.upgrade(exit_code=1)
+    assert "starting the new server without a network" in database.upgrade(exit_code=1)
 
-    assert database.check_rows() == 17
+    assert (database.check_rows(), database.run("skep ps -q db")) == (17, task)
 
 
 @pytest.mark.parametrize("step", STEPS)

@@ -125,7 +125,7 @@ class Database:
         """
         self.wait_for_writes()
         acks = self.list_acks()
-        assert set(acks) - set(self.query("TABLE entries")) == set()
+        assert len(set(acks) - set(self.query("TABLE entries"))) == 0
         assert "does not exist" not in (self._acks / "errors").read_text()
         return int(self.query("SHOW server_version_num")[0]) // 10_000
 
@@ -168,7 +168,7 @@ def _get_step(operation):
     """Return the index in STEPS of an operation's step; -1 before the rehearsal's load."""
     message = operation["Message"]
     if operation["Phase"] == "preparing":
-        return 0 if "loading" in message else -1
+        return 0 if "loading" in message or "rehearsal" in message else -1
     if operation["Phase"] == "finishing":
         words = {"dumping": 2, "loading": 3, "stopping the old": 4}
         return next((index for word, index in words.items() if word in message), 1)

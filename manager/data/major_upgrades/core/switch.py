@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.data.operations.core.tasks import list_tasks
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
@@ -63,10 +62,14 @@ def switch_service(tx: Transaction, operation: VolumeOperation) -> None:
         record_release(tx, upgrade.release, [WatchedService(service.id, service.spec.Name, 0)])
 
 
-def has_served(state: State, operation: VolumeOperation) -> bool:
-    """Return whether a task has been healthy on the new data, and so may have taken writes."""
-    return any(
-        task.running_ns and task.meta.created_ns >= operation.stopped_ns
-        for task in list_tasks(state, operation)
-        if task.service_id == get_upgrade(operation).old.id
-    )
+def may_have_served(state: State, operation: VolumeOperation) -> bool:
+    """Return whether a task may have acknowledged a write to the new data.
+
+    Clients can reach a server before it is healthy. But a group takes no write without a primary
+    and a synced standby, and these are healthy.
+    """
+    tasks = state.tasks.by(service=get_upgrade(operation).old.id)
+    new = [task for task in tasks if task.meta.created_ns >= operation.stopped_ns]
+    if operation.group is not None:
+        return any(task.running_ns for task in new)
+    return any(TaskState.STARTING <= task.status.State != TaskState.REJECTED for task in new)

@@ -1,7 +1,8 @@
-"""The one-off tasks that read the old data while its service is stopped.
+"""The one-off tasks of an upgrade, apart from its loads.
 
-The *private server* is the old server without a port, in which the last dump runs. In a group, a
-*probe* on each member first reads its timeline, since a failover may have preceded the stop.
+The *trial* is the new server on the rehearsal's data, as in a trial restore. The *private server*
+is the old server without a port, in which the last dump runs. In a group, a *probe* on each member
+first reads its timeline, since a failover may have preceded the stop.
 """
 
 from __future__ import annotations
@@ -16,11 +17,13 @@ from msgspec.structs import replace
 
 from manager.data.major_upgrades.core.switch import get_load, get_upgrade
 from manager.data.operations.core.staged_tasks import READABLE_LOG
+from manager.data.trials.core.task import build_trial_task
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import list_member_data
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
 from manager.state.objects.task import OneOff, Task
+from manager.state.objects.trial import TrialReplica
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.databases import find_service_database
 from skep.api.errors import Conflict
@@ -36,6 +39,7 @@ _TIMELINE: Final = re.compile(r"timeline ([0-9]+) (primary|standby)")
 class Role(StrEnum):
     """The work of a task."""
 
+    TRIAL = "trial"
     SERVER = "server"
     PROBE = "probe"
 
@@ -45,6 +49,25 @@ def get_old_database(state: State, operation: VolumeOperation) -> DeclaredDataba
     database = find_service_database(state, get_upgrade(operation).old.spec)
     assert database is not None
     return database
+
+
+def get_task_id(operation: VolumeOperation, role: Role, slot: int = 0) -> str:
+    """Return a task's id, which a new leader derives again. Only probes differ by their slots."""
+    return sha256(f"{operation.id}/{role}/{slot}".encode()).hexdigest()[:25]
+
+
+def build_trial(state: State, operation: VolumeOperation, now_ns: int) -> Task:
+    """Return the task that starts the new server on the staged data, with its health check."""
+    load = get_load(operation)
+    task_id = get_task_id(operation, Role.TRIAL)
+    replica = TrialReplica(
+        service_id=load.service_id,
+        slot=load.slot,
+        starts=True,
+        is_self_contained=True,
+        task_id=task_id,
+    )
+    return build_trial_task(state, operation, replica, now_ns)
 
 
 def build_private_server(state: State, operation: VolumeOperation, now_ns: int) -> Task:
@@ -72,7 +95,7 @@ def _build_task(
     container = service.spec.TaskTemplate.ContainerSpec
     assert container is not None
     request = OneOffRequest(Entrypoint=["/bin/sh", "-c", script, role], Cmd=container.Args)
-    task_id = sha256(f"{operation.id}/{role}/{location.slot}".encode()).hexdigest()[:25]
+    task_id = get_task_id(operation, role, location.slot if role is Role.PROBE else 0)
     task = build_one_off(service, request, location, task_id, now_ns)
     # If the upgrade fails, the node starts the service's next task only after this one has ended.
     labels = {SINGLE_LABEL: ",".join(operation.volumes)}

@@ -1,4 +1,4 @@
-"""The one-off task that runs a service on a trial's staging volumes.
+"""The one-off task that runs a service on the staging volumes of a trial, or of a rehearsal.
 
 It has the service's image, command, secrets and health check. It has no network, no access to the
 host, and no writable mount of production's data.
@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.operations.core.staged_tasks import READABLE_LOG, redirect_mount
+from manager.data.restores.core.progress import get_restore
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.claims.core.mounts import list_data_mounts, to_data_mount
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
@@ -83,12 +84,15 @@ def build_trial_task(
 ) -> Task:
     """Return the task of a replica. Errors: NotFound if its service is gone."""
     service = _get_stable(state, state.services.require(replica.service_id))
+    service = operation.upgrade.new if operation.upgrade else service
     location = TaskLocation(replica.slot, operation.target_node_id)
     task = build_one_off(service, _IDLE, location, replica.task_id, now_ns)
     container = (service.spec.TaskTemplate if replica.starts else task.spec).ContainerSpec
     assert container is not None
     staged = {
-        name: build_staging_name(operation.id, n) for n, name in enumerate(operation.subjects)
+        volume.name: build_staging_name(operation.id, n)
+        for n, volume in enumerate(get_restore(operation).volumes)
+        if not volume.is_empty
     }
     mounts = [_replace_mount(service.spec, replica.slot, m, staged) for m in container.Mounts]
     aliases = [alias for network in service.spec.TaskTemplate.Networks for alias in network.Aliases]
@@ -113,9 +117,9 @@ def isolate_task(task: Task, operation: VolumeOperation) -> Task:
     """Return a trial's task without a network or access to the host, and with a memory limit."""
     container, resources = task.spec.ContainerSpec, task.spec.Resources
     assert container is not None
-    assert operation.trial is not None
-    limits, spare_bytes = (resources and resources.Limits) or Limit(), operation.trial.memory_bytes
-    limits = replace(limits, MemoryBytes=min(limits.MemoryBytes or spare_bytes, spare_bytes))
+    limits = (resources and resources.Limits) or Limit()
+    if spare_bytes := operation.trial and operation.trial.memory_bytes:
+        limits = replace(limits, MemoryBytes=min(limits.MemoryBytes or spare_bytes, spare_bytes))
     mounts = [mount for mount in container.Mounts if not _reaches_host(mount)]
     spec = replace(
         task.spec,

@@ -76,12 +76,34 @@ def test_load_without_a_comparison_is_no_proof(world):
 
 @pytest.mark.slow
 @BOTH
-def test_server_that_never_gets_healthy_gives_way_to_the_old_one_with_its_data(world, database):
+def test_server_that_is_unhealthy_in_the_rehearsal_stops_nothing(world, database):
+    world.install(database(17))
+    world.start_upgrade(database(18))
+    world.wait_for("loading")
+    world.wait(2)
+    world.keep_unhealthy("postgres:18")
+
+    assert (world.settle(), world.operation.stopped_ns) == (S.ROLLED_BACK, 0)
+    assert "starting the new server" in world.revision.Reason
+
+
+def reject_tasks(world):
+    for agent in world.agents.values():
+        agent.missing_images.add("postgres:18")
+
+
+def keep_unhealthy(world):
+    world.keep_unhealthy("postgres:18")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("database", "fault"), [(single, reject_tasks), (members, keep_unhealthy)])
+def test_server_that_can_take_no_write_gives_way_to_the_old_one(world, database, fault):
     world.install(database(17))
     world.start_upgrade(database(18))
     wait_for_last_load(world)
     world.wait(2)
-    world.keep_unhealthy("postgres:18")
+    fault(world)
 
     assert world.settle() is S.ROLLED_BACK
 
@@ -90,17 +112,17 @@ def test_server_that_never_gets_healthy_gives_way_to_the_old_one_with_its_data(w
 
 
 @pytest.mark.slow
-def test_new_version_stays_once_it_may_have_taken_a_write(world):
+def test_single_server_stays_once_it_has_started_since_clients_reach_it_unhealthy(world):
     world.install(single(17))
     world.start_upgrade(single(18))
-    world.plan_crashes("postgres:18", 1)
+    wait_for_last_load(world)
+    world.wait(2)
+    keep_unhealthy(world)
 
-    world.settle()
+    assert world.settle() is S.ROLLED_BACK
 
-    for agent in world.agents.values():
-        agent.planned_exits.clear()
-    world.wait(30)
-    world.check_serves(18)
+    assert "the new version stays" in inspect_stack(world.env, "shop").Services[0].Notes[-1]
+    assert world.images["db"] == ["postgres:18"]
 
 
 @pytest.mark.slow
@@ -158,6 +180,7 @@ def test_group_does_not_stop_after_a_failover_in_the_rehearsal(world):
     world.primary = 2
 
     assert (world.settle(), world.operation.stopped_ns) == (S.ROLLED_BACK, 0)
+    assert "changed its primary" in world.revision.Reason
 
 
 @pytest.mark.slow
@@ -200,7 +223,7 @@ def abort(world):
 @pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize("fault", [replace_leader, cut_power, abort])
-@pytest.mark.parametrize("after_s", range(1, 24, 2))
+@pytest.mark.parametrize("after_s", range(1, 28, 2))
 def test_fault_at_any_moment_leaves_one_version_with_all_rows(world, database, fault, after_s):
     world.install(database(17))
     world.nodes.step_s = 0.5

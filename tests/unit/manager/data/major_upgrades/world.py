@@ -49,6 +49,8 @@ class _Nodes(GroupNodes):
         return FakeStream(200, pack_frame(Stream.STDERR, f"{line}\n".encode()))
 
     def _take(self, node_id, step):
+        if isinstance(step, steps.ExamineTask):
+            return steps.ExaminedTask(HasHealthCheck=True)
         if not isinstance(step, steps.StageDump):
             return super()._take(node_id, step)
         agent = self.world.agents[node_id]
