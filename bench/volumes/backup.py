@@ -2,6 +2,7 @@
 
 Both read the same volume on the same node, and write to a new bucket of the same S3 server. They
 take turns, and each keeps its best round. Needs root, and a free disk of twice the volume's size.
+`--size 20` has the target for small volumes. "restic, three runs" is the least that Skep must do.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from tests.support.s3_server import S3Server, run_s3
 _FILE_BYTES = 16 << 20
 _SMALL_FILES = 2000
 _TARGET_PERCENT = 110
+_SMALL_MB = 20
+_SMALL_TARGET_PERCENT = 150
 _LIMIT_S = 900
 
 
@@ -42,12 +45,20 @@ def _time(host: Host, commands: str) -> float:
     return time.perf_counter() - start_s
 
 
-def prepare_restic(host: Host, s3: S3Server, volume: Path, bucket: str) -> Callable[[], float]:
-    """Create a repository, and return the function that times a backup by plain restic."""
+def prepare_restic(
+    host: Host, s3: S3Server, volume: Path, bucket: str, *, has_receipt: bool = False
+) -> Callable[[], float]:
+    """Create a repository, and return the function that times a backup by plain restic.
+
+    has_receipt:  also read the repository's id first, and write a second snapshot afterwards.
+    """
     variables = " ".join(f"{name}={value}" for name, value in s3.get_variables(bucket).items())
     restic = f"{variables} restic --quiet --cache-dir=cache"
     shell.run(host, f"{restic} init")
-    return partial(_time, host, f"{restic} backup {volume}")
+    commands = f"{restic} backup {volume}"
+    if has_receipt:
+        commands = f"{restic} cat config --no-lock; {commands}; echo id | {restic} backup --stdin"
+    return partial(_time, host, commands)
 
 
 def prepare_skep(host: Host, s3: S3Server, volume: Path, bucket: str) -> Callable[[], float]:
@@ -67,7 +78,11 @@ def main() -> int:
     parser.add_argument("--size", type=int, default=3000, metavar="MB")
     parser.add_argument("--rounds", type=int, default=2)
     options = parser.parse_args()
-    sides = {"restic": prepare_restic, "skep": prepare_skep}
+    sides = {
+        "restic": prepare_restic,
+        "restic, three runs": partial(prepare_restic, has_receipt=True),
+        "skep": prepare_skep,
+    }
     times: dict[str, list[tuple[float, float]]] = {name: [] for name in sides}
     with new_swarm(1) as (host,), run_s3(host.network) as s3:
         host.skep("cluster", "label", "skep.backup.trial=off")  # it would run beside a later round
@@ -76,8 +91,8 @@ def main() -> int:
         volume = host.root / "data/volumes/rows/_data"
         fill(volume, options.size)
         for number in range(options.rounds):
-            for name, prepare in sides.items():
-                back_up = prepare(host, s3, volume, bucket := f"{name}-{number}")
+            for side, (name, prepare) in enumerate(sides.items()):
+                back_up = prepare(host, s3, volume, bucket := f"backups-{number}-{side}")
                 times[name].append((back_up(), back_up()))
                 s3.delete_bucket(bucket)
     report, first_s = Report(), {}
@@ -85,8 +100,10 @@ def main() -> int:
         first_s[name], second_s = map(min, zip(*rounds, strict=True))
         report.add_info(f"{name}: {options.size} MB", first_s[name], "s")
         report.add_info(f"{name}: again, without a change", second_s, "s")
-    percent = 100 * first_s["skep"] / first_s["restic"]
-    report.add("skep beside restic", percent, "%", _TARGET_PERCENT, least=False)
+    percents = {name: 100 * time_s / first_s["restic"] for name, time_s in first_s.items()}
+    target = _SMALL_TARGET_PERCENT if options.size <= _SMALL_MB else _TARGET_PERCENT
+    report.add_info("three runs beside restic", percents["restic, three runs"], "%")
+    report.add("skep beside restic", percents["skep"], "%", target, least=False)
     print(f"load average at the end: {os.getloadavg()[0]:.1f}")
     return int(bool(report.missed))
 

@@ -18,6 +18,8 @@ Poll = Callable[[Progress], ExitCode | None]
 """A callback that shows the operation's progress, and returns an exit code once it has ended."""
 
 _POLL_S = 0.5
+_EAGER_POLL_S = 0.1
+_EAGER_PERIOD_S = 10.0
 _MIN_REQUEST_TIMEOUT_S = 5.0
 _MAX_OUTAGE_S = 120.0
 """How long to keep retrying an unresponsive daemon when --timeout is not set."""
@@ -80,14 +82,15 @@ def is_transient(error: SkepError) -> bool:
     return isinstance(error, Unavailable)
 
 
-def wait(args: TimedOptions, poll: Poll, *, on_timeout: str) -> ExitCode:
+def wait(args: TimedOptions, poll: Poll, *, on_timeout: str, is_eager: bool = False) -> ExitCode:
     """Call `poll` until it returns an exit code.
 
     on_timeout: a message, shown on a timeout or Ctrl-C, that says which work is still running.
+    is_eager:   a poll is cheap, and the work may take only seconds, so poll more often at first.
     """
     progress = Progress(args)
     try:
-        return _poll_until_done(poll, progress, args.timeout, on_timeout)
+        return _poll_until_done(poll, progress, args.timeout, on_timeout, is_eager=is_eager)
     except KeyboardInterrupt:
         progress.warn(f"interrupted; {on_timeout}")
         raise
@@ -96,7 +99,7 @@ def wait(args: TimedOptions, poll: Poll, *, on_timeout: str) -> ExitCode:
 
 
 def _poll_until_done(
-    poll: Poll, progress: Progress, timeout_s: float | None, on_timeout: str
+    poll: Poll, progress: Progress, timeout_s: float | None, on_timeout: str, *, is_eager: bool
 ) -> ExitCode:
     started_s = last_response_s = time.monotonic()
     is_unreachable = False
@@ -123,4 +126,5 @@ def _poll_until_done(
             progress.warn(f"no result after {timeout_s:g} s; {on_timeout}")
             return ExitCode.UNKNOWN if is_unreachable else ExitCode.TIMED_OUT
         progress.show_elapsed(now_s - started_s)
-        time.sleep(_POLL_S)
+        is_early = is_eager and not is_unreachable and now_s - started_s < _EAGER_PERIOD_S
+        time.sleep(_EAGER_POLL_S if is_early else _POLL_S)

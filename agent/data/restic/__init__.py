@@ -13,7 +13,7 @@
     output.py       reads restic's JSON output
     process.py      runs restic once, with its credentials in memory
     locks.py        records the runs that may have left a lock
-    cache.py        bounds restic's cache
+    cache.py        bounds restic's cache, and finds the ids of snapshots in it
     core/           the tags of snapshots, the meaning of restic's errors, and ssh's settings
 
 Invariants:

@@ -1,4 +1,4 @@
-"""Bound restic's cache. It holds encrypted copies of metadata, which restic can fetch again."""
+"""Bound and search restic's cache of encrypted metadata, which restic can fetch again."""
 
 from __future__ import annotations
 
@@ -29,3 +29,10 @@ def trim_cache(directory: Path, limit_bytes: int = CACHE_LIMIT_BYTES) -> None:
         total_bytes += size_bytes
         if total_bytes > limit_bytes or not limit_bytes:
             Path(path).unlink(missing_ok=True)
+
+
+def find_cached_snapshot(directory: Path, short_id: str) -> str:
+    """Return the id of the only cached snapshot that begins with `short_id`, or "". Blocks."""
+    paths = directory.glob(f"*/snapshots/{short_id[:2]}/{short_id}*")
+    ids = [path.name for path in paths if _ENTRY_NAME.fullmatch(path.name)]
+    return ids[0] if len(ids) == 1 else ""

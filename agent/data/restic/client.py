@@ -180,7 +180,10 @@ class Restic:
         """Return a snapshot's id in the form that `list_snapshots` has."""
         if len(snapshot_id) == 64:
             return snapshot_id
-        match (await self._list([_check_id(snapshot_id)])).snapshots:
+        # A listing derives the key again, which takes half a second.
+        if cached_id := await self._runner.find_cached_id(_check_id(snapshot_id)):
+            return cached_id
+        match (await self._list([snapshot_id])).snapshots:
             case [snapshot]:
                 return snapshot.id
         raise Unavailable(f"the repository {self._address} does not list its new snapshot")

@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 from msgspec import Struct, structs
 
 from agent.data.restic import locks
-from agent.data.restic.cache import trim_cache
+from agent.data.restic.cache import find_cached_snapshot, trim_cache
 from agent.data.restic.core.failures import (
     IncompleteSnapshot,
     LockGone,
@@ -95,6 +95,10 @@ class CommandRunner:
         arguments = ["cat", "config", "--no-lock", "--no-cache"]
         await self.run_briefly(Invocation(arguments, consume=output.feed, max_retries=2))
         return decode_output(output.content, _Config).id
+
+    async def find_cached_id(self, short_id: str) -> str:
+        """Return the full id of a snapshot that restic has just saved; "" if the cache lacks it."""
+        return await asyncio.to_thread(find_cached_snapshot, self._cache, short_id)
 
     async def run_locked(self, invocation: Invocation) -> str:
         """Run a command that takes a lock, after removing the locks that are known to be stale."""

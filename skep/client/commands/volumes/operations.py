@@ -56,7 +56,8 @@ def follow_operations(
         has_failed = any(s.Phase is VolumeOperationPhase.FAILED for s in statuses.values())
         return ExitCode.FAILED if has_failed else ExitCode.OK
 
-    return wait(args, poll, on_timeout="the work continues: see `skep volume operations`")
+    on_timeout = "the work continues: see `skep volume operations`"
+    return wait(args, poll, on_timeout=on_timeout, is_eager=len(operations) == 1)
 
 
 def describe_operation(status: VolumeOperationStatus) -> str:

@@ -1,8 +1,8 @@
-"""The limit on restic's cache."""
+"""The limit on restic's cache, and the ids of its snapshots."""
 
 import os
 
-from agent.data.restic.cache import trim_cache
+from agent.data.restic.cache import find_cached_snapshot, trim_cache
 
 
 def test_cache_loses_its_oldest_entries_but_no_unfinished_file(tmp_path):
@@ -13,3 +13,16 @@ def test_cache_loses_its_oldest_entries_but_no_unfinished_file(tmp_path):
     trim_cache(tmp_path, 250)
 
     assert sorted(path.name[0] for path in tmp_path.iterdir()) == ["b", "c", "t"]
+
+
+def test_short_id_is_completed_only_by_a_single_whole_snapshot(tmp_path):
+    (folder := tmp_path / "repository/snapshots/ab").mkdir(parents=True)
+    first, second = "ab" * 32, "ab" * 8 + "0" * 48
+    for name in (first, f"{first}-tmp-1"):
+        (folder / name).touch()
+
+    assert find_cached_snapshot(tmp_path, first[:8]) == first
+    assert find_cached_snapshot(tmp_path, "ab000000") == ""
+
+    (folder / second).touch()
+    assert find_cached_snapshot(tmp_path, first[:8]) == ""
