@@ -22,6 +22,11 @@ if TYPE_CHECKING:
 def call_provider(request: TxtRequest) -> None:
     """Make the changes that the zone still lacks. Errors: TxtError."""
     zone = request.zone
+    if zone.provider == "duckdns" and request.action is TxtAction.ADD and len(request.values) > 1:
+        raise TxtError(
+            "duckdns holds only one TXT value, and a wildcard's order needs two: use a domain at "
+            "another provider"
+        )
     client = _create_client(zone)
     try:
         is_done = (_add if request.action is TxtAction.ADD else _remove)(client, request)

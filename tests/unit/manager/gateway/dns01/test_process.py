@@ -15,6 +15,7 @@ import pytest
 from manager.gateway.acme_client import AcmeClient
 from manager.gateway.core.dns_zones import parse_zones
 from manager.gateway.core.pem import read_bundle
+from manager.gateway.dns01 import provider
 from manager.gateway.dns01.process import send_txt_request
 from manager.gateway.dns01.request import TxtAction, TxtError, TxtRequest
 from skep.process.tasks import cancel
@@ -231,3 +232,11 @@ async def test_worker_dies_with_its_manager():
 
         await connection.read()  # until the worker's socket closes
         await parent.wait()
+
+
+def test_provider_with_a_single_value_is_refused_before_any_request(monkeypatch):
+    monkeypatch.delattr(provider, "_create_client")
+    request = build_request(format_zone({"auth_token": TOKEN}, provider="duckdns"))
+
+    with pytest.raises(TxtError, match="duckdns holds only one TXT value"):
+        provider.call_provider(request)
