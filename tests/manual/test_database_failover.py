@@ -1,5 +1,7 @@
 """database-failover.md with real PostgreSQL: from one server to three, back, and to three again."""
 
+import re
+
 import pytest
 
 from tests.integration.failover.group import prepare_group
@@ -14,6 +16,10 @@ def add_row(group, slot, number):
     """Insert a row on a member or on the single server, and return all rows."""
     psql = f"skep exec shop_db.{slot} psql -XAtq -vON_ERROR_STOP=1 -U postgres"
     return group.run(f"{psql} -c 'insert into rows values ({number})' -c 'table rows'").split()
+
+
+def list_changes(output):
+    return set(re.findall(r"(?m)^    (\S+: .* -> .*)$", output))
 
 
 def switch_over(group, slot):
@@ -35,14 +41,15 @@ def test_rows_survive_each_change_between_one_server_and_three():
         group.run("skep exec db psql -U postgres -c 'create table rows as select 1 as number'")
 
         file.write_text(text)
-        assert "(2 tasks started, 1 task replaced)" in group.run(
-            example("database-failover.md", "on")
-        )
+        plan = group.run(example("database-failover.md", "on"))
+        assert "(2 tasks started, 1 task replaced)" in plan
+        assert list_changes(plan) == {"x-skep.failover: false -> true"}
         assert "has no changes" in group.run("skep deploy")
         switch_over(group, 2)
         assert add_row(group, 2, 2) == ["1", "2"]
 
-        group.run(example("database-failover.md", "off"))
+        plan = group.run(example("database-failover.md", "off"))
+        assert list_changes(plan) == {"x-skep.failover: true -> false"}
         assert add_row(group, 1, 3) == ["1", "2", "3"]
 
         # The stale members lack the last row. This time, the image is the user's own build.

@@ -1,5 +1,7 @@
 """Backups, restores and recoveries of a group of PostgreSQL. Each test leaves the group whole."""
 
+import re
+
 import pytest
 
 from tests.integration.application.machines import Machine
@@ -97,10 +99,13 @@ def test_backup_passes_its_trial_and_replaces_the_whole_group(group):
     group.run(f"skep volume backup {VOLUME} && skep volume trial {VOLUME}")
     write(group, "mistake")
 
-    group.run(f"skep volume restore {VOLUME} --replace")
+    output = group.run(f"skep volume restore {VOLUME} --replace")
 
     check_whole(group, "saved")
     group.run("skep status --strict")
+    output += group.run("skep volume ls; skep volume homes; skep volume prune --dry-run")
+    assert re.findall(rf"{VOLUME}-\d|db-state|db_replication", output) == []
+    assert f"{VOLUME}-2" in group.run("skep volume ls --all")
 
 
 def test_failed_restore_leaves_the_group_as_it_was(group):
