@@ -28,6 +28,20 @@ name_packages() { # PREFIX: Patroni's libraries come compiled from the distribut
     done
 }
 
+install_with_apt() { # OPTION...
+    # PostgreSQL's own repository drops old releases of Debian. These packages do not need it.
+    apt-get "$@" update -q || echo "Continuing with the repositories that have answered." >&2
+    DEBIAN_FRONTEND=noninteractive apt-get "$@" install -q -y --no-install-recommends \
+        ca-certificates $(name_packages python3)
+}
+
+install_from_archive() { # Debian 11 has left the mirrors, whose lists still name its files
+    grep -qx VERSION_CODENAME=bullseye /etc/os-release || return
+    echo "Trying Debian's archive, whose packages lack the last security updates." >&2
+    echo "deb ${DEBIAN_ARCHIVE:-http://archive.debian.org/debian} bullseye main" >$top/archive.list
+    install_with_apt -o Dir::Etc::SourceList=$top/archive.list -o Dir::Etc::SourceParts=-
+}
+
 for program in docker-entrypoint.sh postgres initdb pg_ctl pg_isready pg_controldata pg_basebackup pg_rewind; do
     command -v $program >/dev/null || refuse "it has no $program on its PATH"
 done
@@ -39,11 +53,8 @@ major=$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')
 if has_patroni; then
     echo "The image already has Patroni $version."
 elif command -v apt-get >/dev/null; then
-    # PostgreSQL's own repository drops old releases of Debian. These packages do not need it.
-    apt-get update -q || echo "Continuing with the repositories that have answered." >&2
-    DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-        ca-certificates $(name_packages python3)
-    rm -rf /var/lib/apt/lists/*
+    install_with_apt || install_from_archive
+    rm -rf /var/lib/apt/lists/* $top/archive.list
     install_patroni
 elif command -v apk >/dev/null; then
     apk add --no-cache ca-certificates $(name_packages py3)

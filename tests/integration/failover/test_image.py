@@ -47,8 +47,8 @@ def builder():
             stack.close()
 
 
-def build_member(builder, release, major, folder):
-    """Build `postgres:17` as Debian's PostgreSQL, and `prepared` on it."""
+def build_base(builder, release, major, folder, last_steps=""):
+    """Build `postgres:17` as Debian's PostgreSQL."""
     system = minimal_system(release, "ca-certificates")
     builder.docker("import", str(system), "debian:local", timeout_s=TIMEOUT_S)
     scripts = (ENTRYPOINTS / name for name in ("functions.sh", "postgres.sh"))
@@ -56,9 +56,8 @@ def build_member(builder, release, major, folder):
     (folder / "docker-entrypoint.sh").write_text("".join(path.read_text() for path in scripts))
     shutil.copy(BUSYBOX, folder)
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", folder)
-    (folder / "Dockerfile").write_text(_BASE.format(major=major))
+    (folder / "Dockerfile").write_text(_BASE.format(major=major) + last_steps)
     build(builder, "postgres:17", str(folder))
-    build(builder, "prepared", str(CONTEXT))
 
 
 def test_image_without_postgresql_is_refused(builder):
@@ -70,13 +69,29 @@ def test_image_without_postgresql_is_refused(builder):
     assert "cannot fail over: it has no docker-entrypoint.sh" in result.stdout + result.stderr
 
 
+@pytest.mark.soak
+def test_image_on_debian_11_takes_the_archive_if_its_mirror_fails(builder, tmp_path):
+    last_steps = (
+        "RUN echo 'deb file:/gone bullseye main' >/etc/apt/sources.list\n"
+        "ENV DEBIAN_ARCHIVE=http://deb.debian.org/debian\n"
+        "RUN ln /bin/true /usr/local/bin/etcd\n"  # this machine's etcd needs a newer C library
+    )
+    build_base(builder, "bullseye", 13, tmp_path, last_steps)
+    flags = "--network=host", "--build-arg=ETCD=postgres:17", str(CONTEXT)
+
+    result = builder.docker("build", *flags, environment={"DOCKER_BUILDKIT": "0"}, timeout_s=900)
+
+    assert "Trying Debian's archive" in result.stdout
+
+
 @pytest.mark.parametrize(
     ("release", "major"), [("trixie", 17), pytest.param("bookworm", 15, marks=pytest.mark.soak)]
 )
 def test_image_prepared_with_internet_fails_over_on_nodes_without(
     builder, release, major, tmp_path
 ):
-    build_member(builder, release, major, tmp_path)
+    build_base(builder, release, major, tmp_path)
+    build(builder, "prepared", str(CONTEXT))
     archive = tmp_path / "prepared.tar"
     builder.docker("save", "-o", str(archive), "prepared", *make_etcd().tags, timeout_s=TIMEOUT_S)
 
