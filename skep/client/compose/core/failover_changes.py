@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from skep.api.labels.table.databases import FAILOVER
+from skep.api.labels.table.services import BUILD_RECORD_KEYS
 from skep.api.types.stacks import FieldChange
 from skep.client.compose.core.failover import (
     DATA_SUFFIX,
@@ -19,7 +20,7 @@ _CONTAINER: Final = "TaskTemplate.ContainerSpec."
 _MARKER: Final = f"{_CONTAINER}Env.SKEP_MEMBER_SLOT"
 _PATHS: Final = frozenset(
     {
-        *(f"Labels.{key}" for key in MEMBER_LABELS),
+        *(f"Labels.{key}" for key in (*MEMBER_LABELS, *BUILD_RECORD_KEYS)),
         *(f"{_CONTAINER}{name}" for name in ("Image", "Command")),
         *(f"{_CONTAINER}Env.SKEP_MEMBER_{name}" for name in ("SERVICE", "SLOT", "SECRET_FILE")),
         "TaskTemplate.Placement.MaxReplicas",
