@@ -54,3 +54,11 @@ async def test_no_response_names_a_level_that_the_client_cannot_decode(api, clie
 
     assert [response["Defaults"] for response in responses] == [level] * 7
     assert await call("GET", "/cluster/compatibility") == {"Level": level}
+
+
+async def test_history_can_be_deleted_only_without_services(api: ApiHarness) -> None:
+    assert (await api.app.request("DELETE", "/stacks/shop/revisions"))[0] == 204
+
+    await api.app.request("POST", "/stacks/shop/deploy", SHOP)
+
+    assert (await api.expect_error("DELETE", "/stacks/shop/revisions"))[0] == 409
