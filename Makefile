@@ -251,7 +251,7 @@ bench-operations: test-environment ## measure the client, remote tasks, stack pl
 
 bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, a backup beside plain restic, a major upgrade, and the dumps' inventories
 	@packaging/client_programs.sh mysql mongodb mongosh
-	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup volumes.major_upgrade volumes.dumps; do \
+	@$(WITH_DOCKER) missed=0; for name in volumes.move volumes.backup volumes.inventory volumes.major_upgrade volumes.dumps; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
