@@ -95,6 +95,8 @@ def _describe_postgres(major):
         ImageFile(f"usr/share/postgresql/{major}", str(share)),
         ImageFile("usr/lib/locale", str(locales)),
     ]
+    if major != 18:  # a Dockerfile can name the same folder of this machine for either version
+        layout.append(ImageFile(str(PARTS / POSTGRES_PARTS[18] / "env/share")[1:], str(share)))
     folder = f"/usr/lib/postgresql/{major}/bin"
     data = f"{home}/{major}/docker" if major >= 18 else f"{home}/data"
     volume = home if major >= 18 else data

@@ -1,6 +1,7 @@
 """Images that users build on the official ones keep their rows through restores and data copies."""
 
 import json
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -39,6 +40,9 @@ IMAGES = {
         "redis:8", "/data", "redis-cli SET item kept", "redis-cli GET item"
     ),
     "postgres-preload": Derived(
+        "postgres:17", "/var/lib/postgresql/data", CREATE, f"{PSQL} 'TABLE orders'"
+    ),
+    "postgres-damaged": Derived(
         "postgres:17", "/var/lib/postgresql/data", CREATE, f"{PSQL} 'TABLE orders'"
     ),
     "postgres-template": Derived(
@@ -111,6 +115,30 @@ def test_restore_works_if_the_service_repeats_the_images_command(manager, name):
         project.run(f"skep volume backup {stack}_rows")
 
         check_load(project, name, f"skep volume restore {stack}_rows --replace", stack)
+
+
+def test_trial_and_restore_name_the_damage_of_a_dump(manager):
+    name, stack = "postgres-damaged", "damaged"
+    damages = {
+        "/^kept$/d": "table postgres.public.orders: 0 rows, but the dump has 1 rows",
+        "/^CREATE TABLE public.spare/,/;/d; /public.spare/,/^$/d": "public.spare: missing",
+        "/^ALTER ROLE app SET/d": "setting work_mem of app: missing",
+        "/ ROLE app/d": "account app: missing",
+    }
+    more = "CREATE TABLE spare (n int); CREATE ROLE app; ALTER ROLE app SET work_mem = 999"
+    with prepare(manager, name, stack) as project:
+        project.run(f"skep init --write; skep deploy; skep exec db {CREATE} -c '{more}'")
+        backup, trial = f"skep volume backup {stack}_rows", f"skep volume trial {stack}_rows 2>&1"
+        assert f"{stack}_rows was compared" in project.run(f"{backup}; {trial}")
+
+        for damage, difference in damages.items():
+            output = project.run(f"""skep exec db sh -c "echo '{damage}' >/damage"; {backup} 2>&1""")
+            assert difference in project.run(trial, 1)
+
+        snapshot = re.findall("snapshot ([0-9a-f]{8})", output)[-1]
+        restore = f"skep volume restore {stack}_rows --replace --snapshot {snapshot} 2>&1"
+        assert difference in project.run(restore, 1)
+        assert difference in project.run(f"{restore} --no-rollback")
 
 
 def test_image_with_its_own_entrypoint_stops_for_its_backup(manager):

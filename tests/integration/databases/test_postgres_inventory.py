@@ -19,6 +19,10 @@ CREATE ROLE "it's ""$(id)"" ä";
 CREATE EXTENSION citext;
 CREATE TABLE orders AS SELECT 'item ' || n AS item FROM generate_series(1, 3) n;
 CREATE TABLE large AS SELECT n, repeat('x', 1000) FROM generate_series(1, 12000) n;
+CREATE TABLE logins (at timestamptz DEFAULT now());
+CREATE FUNCTION log_login() RETURNS event_trigger LANGUAGE plpgsql AS
+    'BEGIN INSERT INTO public.logins DEFAULT VALUES; END';
+CREATE EVENT TRIGGER logins ON login EXECUTE FUNCTION log_login();
 CREATE VIEW shipped AS TABLE orders;
 ALTER ROLE app SET work_mem = '5MB';
 ALTER ROLE ALL SET lock_timeout = '9s';
