@@ -132,7 +132,9 @@ def test_trial_and_restore_name_the_damage_of_a_dump(manager):
         assert f"{stack}_rows was compared" in project.run(f"{backup}; {trial}")
 
         for damage, difference in damages.items():
-            output = project.run(f"""skep exec db sh -c "echo '{damage}' >/damage"; {backup} 2>&1""")
+            output = project.run(
+                f"""skep exec db sh -c "echo '{damage}' >/damage"; {backup} 2>&1"""
+            )
             assert difference in project.run(trial, 1)
 
         snapshot = re.findall("snapshot ([0-9a-f]{8})", output)[-1]

@@ -169,7 +169,7 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--no-rollback",
         action="store_true",
-        help="keep the restored data even if the services fail on it",
+        help="keep the restored data even if it differs from its dump, or the services fail on it",
     )
     add_repository_flag(parser)
     parser.add_argument("--cluster", metavar="ID", help="take a snapshot of another cluster")
