@@ -1,7 +1,7 @@
 """`python -m bench.volumes.dumps`: time each recipe's dump beside the same without an inventory.
 
 Both run in the server's container, and take turns; each keeps its best round. The stand-in images
-get this machine's awk, tee and tar, since BusyBox's are far slower than those of official images.
+get this machine's tools, since BusyBox's are far slower than those of official images.
 Needs root, and `packaging/client_programs.sh mysql mongodb mongosh`.
 """
 
@@ -20,6 +20,7 @@ from tests.integration.node.conftest import new_node, with_busybox
 
 _TARGET_PERCENT = 110
 _LIMIT_S = 900
+_TOOLS = ("awk", "base64", "bash", "cat", "cut", "realpath", "tar", "tee")
 _SQL_ROWS = """CREATE DATABASE shop; USE shop; CREATE TABLE orders (id int PRIMARY KEY, item text);
     SET /*!80000 cte_max_recursion_depth */ /*M! max_recursive_iterations */ = {rows};
     INSERT INTO orders WITH RECURSIVE n (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM n
@@ -53,10 +54,11 @@ def _time(server: Server, script: str) -> float:
 
 
 def _list_tool_flags() -> tuple[str, ...]:
-    """Return the mounts of this machine's tools, and of their libraries."""
-    paths = {f"/usr/local/bin/{name}": shutil.which(name) for name in ("awk", "bash", "tar", "tee")}
+    """Return the flags that give a container this machine's tools."""
+    paths = {f"/usr/local/bin/{name}": shutil.which(name) for name in _TOOLS}
     paths |= {str(path): str(path) for path in Path("/lib").glob("*-linux-gnu")}
-    return tuple(f"--volume={source}:{target}:ro" for target, source in paths.items())
+    mounts = (f"--volume={source}:{target}:ro" for target, source in paths.items())
+    return ("--env=PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin", *mounts)
 
 
 def main() -> int:

@@ -10,7 +10,8 @@ if [ ! -e /data/db/WiredTiger ] && [ -n "$MONGO_INITDB_ROOT_USERNAME$(ls /docker
         user: process.env.MONGO_INITDB_ROOT_USERNAME, pwd: process.env.MONGO_INITDB_ROOT_PASSWORD, roles: ["root"]})'
     evaluate() { mongosh --quiet "${MONGO_INITDB_DATABASE:-test}" --eval "$(cat)"; }
     run_init_scripts js evaluate
-    mongod --shutdown
+    mongod --shutdown # it may return before the port is free
+    while busybox netstat -ltn | grep -qF 127.0.0.1:; do sleep 0.1; done
 fi
 [ -z "$MONGO_INITDB_ROOT_USERNAME" ] || case " $* " in *" --auth "*) ;; *) set -- "$@" --auth ;; esac
 case " $* " in *" --bind_ip"*) ;; *) set -- "$@" --bind_ip_all ;; esac
