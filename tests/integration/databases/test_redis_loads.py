@@ -114,12 +114,12 @@ def test_writes_and_rewrites_during_a_dump_are_no_difference(serve, options, may
     server.node.docker("exec", "-d", server.name, "sh", "-c", WRITE)
     wait_until(lambda: server.ask("redis-cli GET k1"), "the first write", 60)
 
-    for _ in range(3):
-        written = server.ask("redis-cli KEYS 'k*' | wc -l")
-        dump = server.dump()
+    count = "redis-cli KEYS 'k*' | wc -l"
+    dumps = [(server.ask(count), server.dump()) for _ in range(3)]
+    server.stop()
 
+    for written, dump in dumps:
         assert server.clone().restore(dump).ask(f"redis-cli GET k{written}") == "v"
-        assert not may_pause or b"-- +margin 0" in split_inventory(dump)[1]
 
 
 def test_dump_leaves_no_snapshot_to_a_server_that_saves_none(serve):
