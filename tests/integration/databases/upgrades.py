@@ -124,6 +124,10 @@ class Database:
         Returns the server's major version.
         """
         self.wait_for_writes()
+        # Clients reach a starting task, and `skep exec` does not.
+        wait_until(
+            lambda: "ok" in self.run("skep exec db echo ok || true").split(), "db", TIMEOUT_S
+        )
         acks = self.list_acks()
         assert len(set(acks) - set(self.query("TABLE entries"))) == 0
         assert "does not exist" not in (self._acks / "errors").read_text()
@@ -198,7 +202,10 @@ def kill_at(database, step, fault):
         machine.power_off()
         machine.power_on()
     state = database.wait_for_end()
-    assert (state, database.check_rows()) in {("deployed", 18), ("rolled_back", 17)}
+    # After the switch, a lost node fails the deploy, but the new server may have taken writes.
+    is_late = step in ("install", "start")
+    expected = {("deployed", 18), ("rolled_back", 17), ("rolled_back", 18 if is_late else 17)}
+    assert (state, database.check_rows()) in expected
     return state
 
 
