@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+from msgspec.structs import replace
+
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
@@ -13,6 +17,8 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
+
+_INVENTORIES_SCHEMA: Final = 6
 
 
 def find_service_database(
@@ -26,7 +32,8 @@ def find_service_database(
         return None
     is_disabled = is_change_disabled(state, IMAGES_IN_RECIPES)
     image = None if is_disabled else find_reported_image(state, spec) or image
-    return find_database(spec.TaskTemplate, spec.Labels, image)
+    database = find_database(spec.TaskTemplate, spec.Labels, image)
+    return database and replace(database, has_older_loader=state.schema < _INVENTORIES_SCHEMA)
 
 
 def find_task_database(state: View | Transaction, task: Task) -> DeclaredDatabase | None:

@@ -55,12 +55,15 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
 
     Without its image's settings, the database counts as the official image. The rules on passwords
     never read them, since a manager and a node must agree on these rules before any task has run.
+
+    has_older_loader:  a manager may have a `load` from before the inventories.
     """
 
     recipe: Recipe
     template: TaskSpec
     labels: Mapping[str, str]
     image: ImageSettings | None = None
+    has_older_loader: bool = False
 
     @cached_property
     def config(self) -> EffectiveConfig:
@@ -168,8 +171,8 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
     def build_dump(self) -> str:
         """Return the dump command. A server's first looks for files that its dump would lack."""
         labels = [self.labels, *map(get_mount_backup_labels, self.list_mounts())]
-        is_plain = self.recipe.plain_dump and any(map(BACKUP_LOAD.is_set, labels))
-        return self._build_dump(self.recipe.plain_dump if is_plain else self.recipe.dump)
+        is_plain = self.has_older_loader or any(map(BACKUP_LOAD.is_set, labels))
+        return self._build_dump((is_plain and self.recipe.plain_dump) or self.recipe.dump)
 
     def build_copy_dump(self) -> str:
         """Return the dump command of a data copy."""

@@ -45,7 +45,7 @@ class Recipe(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     comment:         begins a line that the dump's readers ignore, such as `#`.
     backup_setup:    follows `setup` in all dumps and loads.
     inventory:       the body of `list_inventory`, which prints a server's inventory.
-    plain_dump:      replaces `dump` beside a user's own load, which reads only the makers' format.
+    plain_dump:      replaces `dump` for a load that reads only the makers' format.
     load:            gets the server's options as arguments, and sees no init scripts.
     copy_dump:       a dump for another stack, without passwords.
     copy_load:       loads another stack's dump after the init scripts, and keeps their accounts.
