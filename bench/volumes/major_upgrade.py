@@ -16,11 +16,13 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from bench.managers.store import Report
 from tests.integration.application.machines import Machine
+from tests.integration.databases.official import make_image
 from tests.integration.databases.upgrades import TIMEOUT_S, Database, run_cluster, run_database
-from tests.support.waiting import wait_until
+from tests.integration.node.images import ImageSpec, docker_archive
 
 _MAX_PERCENT = 130
 _ORDERS_PER_MB = 3_950
@@ -57,19 +59,24 @@ def record_writes(database: Database) -> Iterator[list[float]]:
 
 
 def time_pipe(database: Database) -> float:
-    """Return the seconds of `pg_dumpall | psql` from the database into a new server."""
-    machine = database.cluster.manager
-    address = f"--network={database.name}_default"
-    machine.docker("run", "-d", "--name=new", address, "-e=POSTGRES_PASSWORD=secret", "postgres:18")
-    run = ("exec", "-e=PGPASSWORD=secret", "-e=PGUSER=postgres", "new", "sh", "-c")
-    wait_until(
-        lambda: not machine.docker(*run, "pg_isready -h new", check=False).returncode, "it", 60
+    """Return the seconds of `pg_dumpall | psql` over loopback, into a new server."""
+    [container] = database.run("skep exec db hostname").split()
+    machine = next(m for m in database.cluster.machines if container in m.docker("ps").stdout)
+    image = make_image("postgres:18")
+    machine.docker(
+        "load", stdin=docker_archive([ImageSpec(["plain:18"], image.layers, image.config)])
     )
+    variables = ("-e=POSTGRES_PASSWORD=secret", "-e=PGUSER=postgres", "-e=PGPORT=5433")
+    machine.docker(
+        "run", "-d", "--name=new", f"--net=container:{container}", *variables, "plain:18"
+    )
+    run = partial(machine.docker, "exec", "new", "sh", "-c", timeout_s=3 * TIMEOUT_S)
+    run("until pg_isready -h 127.0.0.1; do sleep 0.2; done")
     os.sync()
     start_s = time.perf_counter()
-    machine.docker(*run, "pg_dumpall -h db | psql -Xq >/dev/null", timeout_s=3 * TIMEOUT_S)
+    run("PGPASSWORD=secret pg_dumpall -h 127.0.0.1 -p 5432 | psql -Xq >/dev/null")
     elapsed_s = time.perf_counter() - start_s
-    machine.docker(*run, "psql -c 'TABLE orders LIMIT 1'")
+    run("psql -c 'TABLE orders LIMIT 1'")
     machine.docker("rm", "-fv", "new")
     return elapsed_s
 
