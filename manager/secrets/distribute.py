@@ -44,6 +44,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.database_versions import check_not_upgrading
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
@@ -133,6 +134,7 @@ def _update_services(
         for spec in specs_in_use(tx, service):
             check_variable_values(tx, with_version_ids(spec, new_ids))
         rotated = with_version_ids(service.spec, new_ids)
+        check_not_upgrading(tx, service)
         check_member_secret(tx, service.spec, rotated)
         check_password_rotation(tx, service.spec, rotated)
         # A rollout's stable tasks would keep a password that their database no longer accepts.

@@ -74,13 +74,12 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import get_level, is_change_disabled
-from manager.state.queries.database_versions import list_upgrades
+from manager.state.queries.database_versions import check_not_upgrading
 from manager.state.queries.replication import has_group
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.secret_versions import describe_older_versions
 from manager.state.queries.stacks import has_stack_default
-from manager.state.queries.volume_operations import VolumeBusy
 from manager.state.refs import resolve_service
 from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange
@@ -242,8 +241,7 @@ def store_update(
 def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> list[str]:
     """Reject a spec that cannot replace a service's spec in this cluster; return warnings."""
     _check_immutable_fields(service.spec, spec)
-    if upgrade := next((o for o in list_upgrades(tx, service) if o.is_active), None):
-        raise VolumeBusy(upgrade)
+    check_not_upgrading(tx, service)
     if has_group(service) and ROLLOUT_STRATEGY.read(spec.Labels) is not Strategy.ROLLING:
         raise ROLLOUT_STRATEGY.error(
             "the service still runs as a replication group; end that with a rolling update first"

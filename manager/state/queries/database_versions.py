@@ -8,6 +8,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.databases import find_reported_image, get_reference
+from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.labels.table.databases import DATABASE
 from skep.api.recipes.recipe import RECIPES, Recipe
 from skep.api.recipes.versions import MajorVersion, find_version
@@ -46,3 +47,9 @@ def list_upgrades(state: View | Transaction, service: Service) -> list[VolumeOpe
     """Return a database's major upgrades, recent ones too."""
     operations = state.unfiltered.volume_operations.by(owner=get_owner(service))
     return [o for o in operations if o.upgrade and o.upgrade.old.id == service.id]
+
+
+def check_not_upgrading(state: View | Transaction, service: Service) -> None:
+    """Refuse to change a service whose upgrade will replace its spec. Errors: VolumeBusy."""
+    if upgrade := next((o for o in list_upgrades(state, service) if o.is_active), None):
+        raise VolumeBusy(upgrade)

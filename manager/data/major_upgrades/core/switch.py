@@ -32,7 +32,7 @@ def get_load(operation: VolumeOperation) -> DumpLoad:
 
 
 def check_unchanged(state: State, operation: VolumeOperation) -> None:
-    """Give up if the switch would undo another change, such as a rotation. Errors: Conflict."""
+    """Give up if the switch would undo another change, such as a rollback. Errors: Conflict."""
     old = get_upgrade(operation).old
     service = state.services.get(old.id)
     if service is None or service.is_removed or service.spec != old.spec:

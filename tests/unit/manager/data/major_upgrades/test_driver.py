@@ -12,6 +12,7 @@ from skep.api.types.volume_steps import InstallVolume, StageDump
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.major_upgrades.world import LOAD_S, members, single
 from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.stacks.databases import rotate
 from tests.unit.manager.stacks.harness import BROKEN, stack
 
 BOTH = pytest.mark.parametrize("database", [single, members])
@@ -184,13 +185,16 @@ def test_group_does_not_stop_after_a_failover_in_the_rehearsal(world):
 
 
 @pytest.mark.slow
-def test_service_cannot_be_changed_during_its_upgrade(world):
-    world.install(single(17))
-    world.start_upgrade(single(18))
+def test_service_and_its_secrets_cannot_be_changed_during_its_upgrade(world):
+    world.deploy(stack(single(17, secrets=("shop_key",)), key=b"first"))
+    world.install(single(17, secrets=("shop_key",)))
+    world.start_upgrade(single(18, secrets=("shop_key",)))
     world.wait_for("loading")
 
     with pytest.raises(VolumeBusy, match="the upgrade of shop_db is in progress"):
         world.update("db", with_container(world.get("db").spec, Env=["A=1"]))
+    with pytest.raises(VolumeBusy):
+        rotate(world, b"second")
 
 
 @pytest.mark.slow
