@@ -393,13 +393,13 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
         "WatchStatus": classify("StartedAt EndsAt", Reason=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
-        "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, Settings=MESSAGE, HealthOutput=OMITTED_LOGS),
+        "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, Settings=MESSAGE, Notes=MESSAGE, HealthOutput=OMITTED_LOGS),
         "StackStatus": classify("Name"),
     },
     "skep.api.types.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
     "skep.api.types.database_settings": {"SettingsReport": classify("Names")},
     "skep.api.types.image_settings": {
-        "ImageSettings": classify("Entrypoint Cmd Volumes User ExposedPorts Architecture", Env=VARIABLES),
+        "ImageSettings": classify("Entrypoint Cmd Volumes User ExposedPorts Architecture Base", Env=VARIABLES),
     },
     "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {

@@ -791,6 +791,7 @@ export interface RotationPlan {
   Unchanged: boolean;
   Updates: Array<PlannedUpdate>;
   Warnings: Array<string>;
+  ChangedSecrets?: Array<string>;
 }
 
 export interface RotationStatus {
@@ -1029,9 +1030,11 @@ export interface StackServiceStatus {
   State: "ready" | "starting" | "stopping" | "waiting" | "backing_up" | "crashing" | "rolling_out" | "paused" | "halted" | "failed" | "superseded" | null;
   Message: string;
   Unproven: string;
+  Settings?: string;
   IsDown?: boolean;
   Rollout?: RolloutProgress;
   HealthOutput?: string;
+  Notes?: Array<string>;
 }
 
 export interface StackStatus {

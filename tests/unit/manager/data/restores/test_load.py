@@ -17,7 +17,7 @@ from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import FetchSnapshot
 from tests.unit.manager.access.admission.harness import refused
-from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S
+from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S, end
 from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume
 
 PG = volume("shop_pg")
@@ -37,10 +37,6 @@ def start_load(world, **fields):
     world.wait(FETCH_S + 2)
     (task,) = world.view.tasks.by(one_off=world.get("db").id)
     return plan, task
-
-
-def end(world, task, state):
-    world.agents[task.node_id]._enter(task.id, state)
 
 
 def test_task_has_neither_the_data_nor_the_networks_of_its_service(world) -> None:

@@ -229,3 +229,7 @@ def _label(spec):
 
 def find_other(*node_ids):
     return next(node_id for node_id in NODES if node_id not in node_ids)
+
+
+def end(world, task, state):
+    world.agents[task.node_id]._enter(task.id, state)

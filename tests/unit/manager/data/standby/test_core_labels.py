@@ -7,12 +7,10 @@ from manager.access.core.view import ScopedView
 from manager.data.core.standby_plans import list_standby_plans
 from manager.data.restores.core.standby import list_usable_copies
 from manager.data.standby.core.findings import check_standby_copies
-from manager.data.standby.core.passes import explain_pause, record_pass
-from manager.data.standby.core.placement import store_placement
+from manager.data.standby.core.passes import explain_pause
 from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.ids import new_object_id
-from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.containers import Mount
 from skep.api.types.volume_operations import VolumeOperationKind as Kind
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.wire_version import build_version_plugins
@@ -20,35 +18,17 @@ from skep.process.times import MINUTE_NS, SECOND_NS
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.restores.conftest import world
 from tests.unit.manager.data.restores.world import DUMP_LABELS
+from tests.unit.manager.data.standby.copies import STANDBY, place, volume
 from tests.unit.manager.orchestrator.claims.world import app, release_claims
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import stack
 
 __all__ = ["world"]
 
-STANDBY = {"skep.standby": "5s"}
 TAKEOVER = STANDBY | {"skep.volume": "shared", "skep.standby.takeover": "true"}
 GROUP = {"skep.stateful": "true", "skep.replication.primary": "true"}
 FOLDER = Mount(Type="bind", Source="/srv/a", Target="/a")
 PGDATA = "/var/lib/postgresql/data"
-
-
-def volume(labels, name="shop_data", target="/data"):
-    return Mount(
-        Type="volume", Source=name, Target=target, VolumeOptions=VolumeOptions(Labels=labels)
-    )
-
-
-def place(world):
-    """Store the placement and a pass of each copy; return the copies that are not outdated."""
-
-    def change(tx):
-        store_placement(tx, new_object_id)
-        for copy in [*tx.standby_copies]:
-            record_pass(tx, copy.id, tx.now_ns)
-
-    world.call(world.env.store.update(change))
-    return [copy for copy in world.view.standby_copies if not copy.is_outdated]
 
 
 def list_reasons(world, after_ns=0, view=None):

@@ -15,10 +15,9 @@ from skep.api.types.tasks import TaskState
 from skep.api.types.volume_operations import MoveRequest
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.groups import Groups, group
-from tests.unit.manager.data.restores.test_load import end
-from tests.unit.manager.data.restores.world import FETCH_S
-from tests.unit.manager.data.standby.test_core_labels import STANDBY, place
-from tests.unit.manager.data.standby.test_core_labels import volume as labelled_volume
+from tests.unit.manager.data.restores.world import FETCH_S, end
+from tests.unit.manager.data.standby.copies import STANDBY, place
+from tests.unit.manager.data.standby.copies import volume as labelled_volume
 from tests.unit.manager.orchestrator.claims.world import (
     app,
     get_homes,

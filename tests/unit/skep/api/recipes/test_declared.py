@@ -13,12 +13,7 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.tasks import TaskSpec
-
-
-def declare(kind, folder="/data", **fields):
-    container = ContainerSpec(Mounts=[Mount(Type="volume", Target=str(folder))], **fields)
-    labels = {"skep.database": kind, "skep.database.path": f"{folder}/db"}
-    return find_database(TaskSpec(ContainerSpec=container), labels)
+from tests.unit.skep.api.recipes.databases import declare
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash --posix"])

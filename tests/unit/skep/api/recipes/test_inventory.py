@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.recipes.inventory import COMPARED, DIFFERENCE, NOT_COMPARED, PERMITS_DIFFERENCES
-from tests.unit.skep.api.recipes.test_declared import declare
+from tests.unit.skep.api.recipes.databases import declare
 
 DUMP = 'announce_inventory; printf "a\\0b"; write_inventory "$RECORDED"'
 LOAD = 'take_inventory; head -c "$dump_bytes" | tail -c 3'

@@ -35,4 +35,5 @@ def test_dockerfile_stands_in_for_an_image_that_is_not_built_yet(daemon, line, s
     Path("Dockerfile").write_text(f"FROM busybox\n{line}")
     daemon.responses["/stacks/shop/builds/plan"] = [{"Source": "s", "Platforms": []}]
 
-    assert plan(daemon, "{a: {build: .}}") == {"shop_a": {**settings, "IsPartial": True}}
+    outline = {"IsPartial": True, "Base": "docker.io/library/busybox:latest"}
+    assert plan(daemon, "{a: {build: .}}") == {"shop_a": settings | outline}
