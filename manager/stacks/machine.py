@@ -128,8 +128,7 @@ def _wait(
 ) -> tuple[StackRevision, int]:
     states = {service.state for service in unready}
     if any(service.waits_for_data for service in unready):
-        # It may take hours, and has its own time-outs.
-        return revision, min(filter(None, (s.wake_ns for s in unready if s.is_copying)), default=0)
+        return revision, 0  # it may take hours, and has its own time-outs
     # A service that was created ahead of its step may crash until a later step is applied.
     later = {n for step in revision.next_steps if step.writes for n in step.services}
     crashing = _find([s for s in unready if s.name not in later], ServiceState.CRASHING)

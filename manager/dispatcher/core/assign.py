@@ -24,6 +24,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.cluster_network import find_network, network_to_api
+from manager.state.queries.databases import get_reference
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import get_min_wire_version
@@ -273,17 +274,25 @@ def _build_prepull_service(task: Task, view: View) -> Service:
     return Service(id="", confinement=Confinement.STACK)  # the task is about to be deleted
 
 
+def _find_authority(task: Task, service: Service | None, view: View) -> Service | None:
+    """Return the service whose credentials and permissions a task has. It may be a future one."""
+    if task.pull_for:
+        return _build_prepull_service(task, view)
+    operation = view.volume_operations.get(task.one_off.operation_id) if task.one_off else None
+    if operation is None or operation.upgrade is None:
+        return service
+    new = operation.upgrade.new
+    return new if get_reference(task.spec) == get_reference(new.spec.TaskTemplate) else service
+
+
 def get_task_access(task: Task, view: View) -> tuple[str, Confinement]:
     """Return the owner and the confinement that a task's assignment carries."""
-    service = (
-        _build_prepull_service(task, view) if task.pull_for else view.services.get(task.service_id)
-    )
+    service = _find_authority(task, view.services.get(task.service_id), view)
     return get_owner(service), Confinement.NONE if service is None else service.confinement
 
 
 def _to_assigned_task(task: Task, service: Service | None, view: View) -> AssignedTask:
-    if task.pull_for:
-        service = _build_prepull_service(task, view)
+    service = _find_authority(task, service, view)
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,

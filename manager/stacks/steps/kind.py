@@ -12,6 +12,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from skep.api.types.stacks import FailedTask
 
+_Assess = Callable[[State, StackRevision, list[ServiceProgress], int], list[ServiceProgress]]
+
 
 @dataclass(frozen=True, kw_only=True)
 class StepKind:
@@ -20,6 +22,7 @@ class StepKind:
     plan:      returns the steps that prepare a deploy, before it changes any service.
     begin:     starts the work of the current step, in the transaction that enters it.
     assess:    adds the state of that work to the progress of the services.
+    assess_rollback:  does so while the deploy rolls back.
     end:       records the result, given the revision before and after it has left a step.
     cancel:    stops the work of a deploy that gives up.
     has_work:  returns whether `do_work` would write. Both also run after a deploy has ended.
@@ -29,7 +32,8 @@ class StepKind:
 
     plan: Callable[[Changeset, StackSnapshot], list[DeployStep]] = lambda *_: []
     begin: Callable[[Transaction, StackRevision], StackRevision] = lambda _, revision: revision
-    assess: Callable[[State, StackRevision, list[ServiceProgress], int], list[ServiceProgress]]
+    assess: _Assess
+    assess_rollback: _Assess = lambda _state, _revision, services, _now_ns: services
     end: Callable[[Transaction, StackRevision, StackRevision], None] = lambda *_: None
     cancel: Callable[[Transaction, StackRevision], None] = lambda *_: None
     has_work: Callable[[State, str], bool] = lambda *_: False

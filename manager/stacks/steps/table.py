@@ -37,8 +37,9 @@ def begin_step(tx: Transaction, before: StackRevision, revision: StackRevision) 
 def assess_deploy(state: State, revision: StackRevision, now_ns: int) -> list[ServiceProgress]:
     """Return the progress of each service that a deploy, or its rollback, waits for."""
     progress = assess_services(state, revision, now_ns)
-    for kind in STEP_KINDS if revision.state is not DeployState.ROLLING_BACK else ():
-        progress = kind.assess(state, revision, progress, now_ns)
+    for kind in STEP_KINDS:
+        assess = kind.assess_rollback if revision.state is DeployState.ROLLING_BACK else kind.assess
+        progress = assess(state, revision, progress, now_ns)
     return require_primaries(state, revision, progress)
 
 

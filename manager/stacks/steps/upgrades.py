@@ -14,8 +14,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.major_upgrades.core.start import build_operation
+from manager.data.major_upgrades.core.switch import get_upgrade
 from manager.data.operations.core.machine import find_conflict, start_operation
-from manager.data.operations.core.tasks import START_TIMEOUT_S, assess_start
+from manager.data.operations.core.tasks import assess_start
 from manager.orchestrator.claims.core.consumers import State
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.service_progress import ServiceProgress, overlay_progress
@@ -72,8 +73,9 @@ def _may_start(state: State, revision: StackRevision, plan: UpgradePlan) -> bool
     service = state.services.find(name=plan.service)
     if service is None or find_upgrade(state, revision, plan.service):
         return False
+    new = replace(service, spec=revision.snapshot.services[plan.service].spec)
     try:
-        draft = build_operation(state, "", MajorUpgrade(plan=plan, old=service, new=service))
+        draft = build_operation(state, "", MajorUpgrade(plan=plan, old=service, new=new))
     except Conflict:
         return True  # and fail at once
     return find_conflict(state, draft) is None
@@ -152,12 +154,12 @@ def _with_watch(tx: Transaction, revision: StackRevision, name: str) -> StackRev
 
 
 def _assess(
-    state: State, revision: StackRevision, services: list[ServiceProgress], now_ns: int
+    state: State, revision: StackRevision, services: list[ServiceProgress], _now_ns: int
 ) -> list[ServiceProgress]:
     """Show each upgrade as the state of its service, until the deploy watches that service."""
     watched = {service.name for service in revision.watched}
     work = [
-        _assess_upgrade(state, revision, plan, service, now_ns)
+        _assess_upgrade(state, revision, plan, service)
         for plan in _list_plans(revision)
         if plan.service not in watched and (service := state.services.find(name=plan.service))
     ]
@@ -167,7 +169,7 @@ def _assess(
 
 
 def _assess_upgrade(
-    state: State, revision: StackRevision, plan: UpgradePlan, service: Service, now_ns: int
+    state: State, revision: StackRevision, plan: UpgradePlan, service: Service
 ) -> ServiceProgress:
     operation = find_upgrade(state, revision, plan.service)
     subject = f"the upgrade to version {plan.new_version}"
@@ -175,23 +177,31 @@ def _assess_upgrade(
     if operation is None:
         return replace(progress, message=f"{subject} waits for its turn")
     if operation.phase is not VolumeOperationPhase.FAILED:
-        is_rehearsal = operation.upgrade is not None and not operation.upgrade.is_rehearsed
-        subject = f"the rehearsal of {subject}" if is_rehearsal else subject
+        subject = subject if get_upgrade(operation).is_rehearsed else f"the rehearsal of {subject}"
         return replace(progress, message=f"{subject}: {operation.message or 'starting'}")
-    if _is_old_server_starting(state, operation, now_ns):
-        message = f"{subject} has failed, and the old server starts again"
-        return replace(progress, message=message, wake_ns=now_ns + SECOND_NS)
     message = f"{subject} has failed: {operation.message}"
     return replace(progress, state=ServiceState.FAILED, message=message, is_copying=False)
 
 
-def _is_old_server_starting(state: State, operation: VolumeOperation, now_ns: int) -> bool:
-    """Return whether a failed upgrade has ended its hold, and the tasks have yet to run."""
-    is_recent = now_ns - operation.meta.updated_ns < START_TIMEOUT_S * SECOND_NS
-    if not (operation.stopped_ns and is_recent) or operation.is_irreversible:
-        return False
-    start = assess_start(state, operation, now_ns)
-    return bool(start.reason) and not start.has_failed
+def _assess_rollback(
+    state: State, revision: StackRevision, services: list[ServiceProgress], now_ns: int
+) -> list[ServiceProgress]:
+    """Let a rollback wait for the end of each upgrade, and then for the old server."""
+    work = []
+    for name in revision.baseline.services:
+        operation, service = find_upgrade(state, revision, name), state.services.find(name=name)
+        if operation is None or service is None:
+            continue
+        progress = ServiceProgress(service.id, name, ServiceState.STARTING)
+        if operation.is_active:
+            message = f"waits for the end of the {operation.title}"
+            work.append(replace(progress, message=message, is_copying=True))
+        elif service.spec == get_upgrade(operation).old.spec and (
+            reason := assess_start(state, operation, now_ns).reason
+        ):
+            ended_ns, wake_ns = operation.meta.updated_ns, now_ns + SECOND_NS
+            work.append(replace(progress, message=reason, progress_ns=ended_ns, wake_ns=wake_ns))
+    return overlay_progress(services, work)
 
 
 def _cancel(tx: Transaction, revision: StackRevision) -> None:
@@ -219,6 +229,7 @@ def _iter_operations(state: State, revision: StackRevision) -> Iterator[VolumeOp
 
 STEP: Final = StepKind(
     assess=_assess,
+    assess_rollback=_assess_rollback,
     cancel=_cancel,
     has_work=_has_work,
     do_work=_do_work,

@@ -87,7 +87,8 @@ def record_failed_loads(tx: Transaction, restore: Restore) -> None:
     The trial decides, since the cause may be the node, or a dump other than the last backup.
     """
     for volume in restore.volumes:
-        task = tx.tasks.get(volume.load.task_id) if volume.load else None
+        load = volume.load if volume.snapshot or volume.standby else None  # not an upgrade's
+        task = tx.tasks.get(load.task_id) if load else None
         if task is not None and task.status.State is TaskState.FAILED:
             record = find_backup_record(tx, volume.name, volume.owner)
             if record and record.trial:

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from manager.dispatcher.core.assign import get_task_access
+from manager.stacks.deploy import deploy_stack
 from manager.stacks.status import inspect_stack
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.volume_operations import VolumeBusy
+from skep.api.access.principal import SYSTEM
 from skep.api.recipes.inventory import NOT_COMPARED
+from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import DeployState as S
+from skep.api.types.stacks import StackDeployRequest
 from skep.api.types.volume_steps import InstallVolume, StageDump
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.major_upgrades.world import LOAD_S, members, single
@@ -207,6 +213,34 @@ def test_failed_install_leaves_the_old_server(world, database):
 
     assert InstallVolume in world.nodes.taken
     world.check_serves(17)
+
+
+@pytest.mark.slow
+@BOTH
+def test_abort_during_the_stop_ends_only_when_the_old_server_is_back(world, database):
+    world.install(database(17))
+    world.start_upgrade(database(18))
+    wait_for_last_load(world)
+    for agent in world.agents.values():
+        agent.start_times_s["postgres:17"] = 20
+
+    assert not world.plan_rollback().Hazards
+    assert (world.roll_back(), world.find_server() is not None) == (S.ROLLED_BACK, True)
+
+
+@pytest.mark.slow
+def test_load_of_a_restricted_users_image_is_confined(world):
+    world.install(single(17))
+    env = world.env_of("alice")
+    world.call(world.env.store.update(lambda tx: tx.access_settings.remove(ACCESS_SETTINGS_ID)))
+    request = StackDeployRequest(Spec=stack(single(18)), Accept=world.list_stops(stack(single(18))))
+    world.call(deploy_stack(env, request, SYSTEM))
+    world.wait_for("loading")
+
+    [load] = world.view.tasks.by(one_off=world.get("db").id)
+
+    assert get_task_access(load, world.view) == ("shop", Confinement.STACK)
+    assert (world.settle(), world.get("db").confinement) == (S.DEPLOYED, Confinement.STACK)
 
 
 def replace_leader(world):
