@@ -186,7 +186,7 @@ def _describe(
         _describe_service(view, s, by_id.get(s.id), counts, now_ns) for s in services.values()
     ]
     if revision is not None:
-        described = [_with_notes(view, revision, service) for service in described]
+        described = [_with_upgrade(view, revision, service) for service in described]
         described += [
             _describe_new_service(revision, p)
             for p in progress
@@ -224,11 +224,15 @@ def _describe_service(
     )
 
 
-def _with_notes(
+def _with_upgrade(
     view: View, revision: StackRevision, service: StackServiceStatus
 ) -> StackServiceStatus:
-    upgrade = find_upgrade(view, revision, service.Name)
-    return replace(service, Notes=upgrade.notes) if upgrade else service
+    operation = find_upgrade(view, revision, service.Name)
+    if operation is None or (upgrade := operation.upgrade) is None:
+        return service
+    stored = view.services.get(upgrade.new.id)
+    is_upgraded = stored is not None and stored.spec == upgrade.new.spec != upgrade.old.spec
+    return replace(service, Notes=operation.notes, IsUpgraded=is_upgraded)
 
 
 def _describe_new_service(revision: StackRevision, progress: ServiceProgress) -> StackServiceStatus:

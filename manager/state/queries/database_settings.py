@@ -16,6 +16,7 @@ from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 
 _APPLY_TIMEOUT_NS: Final = 2 * MINUTE_NS
+_CAUSE: Final = "look for an `ALTER SYSTEM` or `SET PERSIST` to reset, or a pending restart"
 
 
 def get_settings_deadline_ns(state: View | Transaction, service: Service) -> int:
@@ -35,7 +36,7 @@ def describe_unapplied_settings(state: View | Transaction, service: Service) -> 
     if not (names := sorted({name for _, report in reports for name in report.Names})):
         return ""
     subject = f"setting {names[0]} is" if len(names) == 1 else f"settings {', '.join(names)} are"
-    return f"the {subject} not in effect in {_join_slots(task for task, _ in reports)}"
+    return f"the {subject} not in effect in {_join_slots(task for task, _ in reports)}: {_CAUSE}"
 
 
 def describe_unchecked_settings(state: View | Transaction, service: Service) -> str:

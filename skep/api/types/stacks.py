@@ -481,6 +481,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     HealthOutput is the last line of a failed health check for which a deploy waits, with secrets
     masked. It is omitted when listing stacks.
     Notes has the results so far of the revision's major upgrade of a database.
+    IsUpgraded says whether that database has its new version, which a rollback keeps.
     """
 
     Name: str
@@ -495,6 +496,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
     Rollout: RolloutProgress | UnsetType = UNSET
     HealthOutput: str | UnsetType = UNSET
     Notes: list[str] | UnsetType = UNSET
+    IsUpgraded: bool | UnsetType = UNSET
 
 
 class FailingService(Struct, frozen=True, kw_only=True):

@@ -94,10 +94,11 @@ class DeployTracker:
     def _build_row(self, service: StackServiceStatus, state: ServiceState) -> ServiceRow:
         text, rollout = state.replace("_", " "), service.Rollout or None
         detail = _describe_rollout(service.Name, rollout) if rollout else service.Message
+        goes_back = self._is_rolling_back and not service.IsUpgraded
         return ServiceRow(
             name=service.Name,
             tasks=_count_tasks(service),
-            state=ROLLED_BACK if text == READY and self._is_rolling_back else text,
+            state=ROLLED_BACK if text == READY and goes_back else text,
             detail="" if text in (READY, *FAILURE_STATES) else with_probe(detail, service),
             rollout=rollout,
         )

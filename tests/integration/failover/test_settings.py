@@ -37,4 +37,4 @@ def test_lower_limits_apply_in_all_members_and_keep_all_rows():
         message = "the setting work_mem is not in effect in ledger_db.2"
         wait_until(lambda: message in group.run("skep status || :"), "the finding", TIMEOUT_S)
         group.stack["services"]["writer"]["environment"]["RELEASE"] = "2"
-        assert f"Warning: {message}\n" in group.deploy()
+        assert f"Warning: {message}: " in group.deploy()

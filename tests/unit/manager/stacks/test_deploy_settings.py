@@ -17,7 +17,10 @@ from tests.unit.manager.orchestrator.claims.conftest import shop  # noqa: F401 -
 from tests.unit.manager.stacks.databases import database
 from tests.unit.manager.stacks.harness import stack
 
-MESSAGE = "the setting max_connections is not in effect in shop_db.1"
+MESSAGE = (
+    "the setting max_connections is not in effect in shop_db.1: look for an `ALTER SYSTEM` or "
+    "`SET PERSIST` to reset, or a pending restart"
+)
 
 
 def report(world, state, *names):

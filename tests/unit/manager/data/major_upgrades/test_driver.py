@@ -115,6 +115,7 @@ def test_server_that_can_take_no_write_gives_way_to_the_old_one(world, database,
     assert world.settle() is S.ROLLED_BACK
 
     assert "is back on PostgreSQL 17" in world.revision.Reason
+    assert inspect_stack(world.env, "shop").Services[0].IsUpgraded is False
     world.check_serves(17)
 
 
@@ -128,7 +129,8 @@ def test_single_server_stays_once_it_has_started_since_clients_reach_it_unhealth
 
     assert world.settle() is S.ROLLED_BACK
 
-    assert "the new version stays" in inspect_stack(world.env, "shop").Services[0].Notes[-1]
+    [status] = inspect_stack(world.env, "shop").Services
+    assert ("the new version stays" in status.Notes[-1], status.IsUpgraded) == (True, True)
     assert world.images["db"] == ["postgres:18"]
 
 

@@ -49,6 +49,15 @@ def test_only_a_rollback_that_succeeds_reports_services_as_rolled_back() -> None
     assert log(*steps, (2, "rollback_failed", None, "")) == lines
 
 
+def test_database_that_keeps_its_new_version_is_not_reported_as_rolled_back() -> None:
+    _, body = status("rolling_back", "ready")
+    body["Services"][0]["IsUpgraded"] = True
+
+    lines = DeployTracker().update(msgspec.convert(body, StackStatus), 0)
+
+    assert lines == ["[0:00] rolling back", "[0:00] web: ready"]
+
+
 def step(number: int, wait: str, message: str = "") -> dict:
     share = (25, 100)[number - 1]
     return {"Step": number, "StepCount": 2, "Share": share, "WaitsFor": wait, "Message": message}
