@@ -91,7 +91,7 @@ OLD_BUGS = {
     ),
     # A failed rotation left the clients' old tasks without a valid password.
     "silent-lockout": OldBug(
-        "manager/secrets/core/progress.py", "is_locked_out(view, spec)", "False"
+        "manager/secrets/core/progress.py", "is_locked_out(view, service, spec)", "False"
     ),
     # A deploy's backup kept the database locked after the deploy's rollback.
     "orphaned-backup": OldBug("manager/stacks/deploy.py", "cancel_step(tx, before)", "pass"),

@@ -1035,6 +1035,7 @@ export interface StackServiceStatus {
   Rollout?: RolloutProgress;
   HealthOutput?: string;
   Notes?: Array<string>;
+  IsUpgraded?: boolean;
 }
 
 export interface StackStatus {
