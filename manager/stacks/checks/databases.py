@@ -34,7 +34,7 @@ from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
-from skep.api.recipes.versions import MajorVersion
+from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH
 from skep.api.types.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
@@ -48,7 +48,6 @@ _INIT_VARIABLES: Final = {
     re.compile(r"mongo|/data/db"): re.compile(r"MONGO_INITDB_ROOT_(USERNAME|PASSWORD)"),
 }
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
-_NEW_LAYOUT: Final = MajorVersion((18,))  # its image declares /var/lib/postgresql instead
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
 _REDIS: Final = re.compile(r"redis|valkey")
 _OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
@@ -222,7 +221,11 @@ def _find_hiding_volume(comparison: Comparison, spec: ServiceSpec) -> str:
     paths = [*database.config.volumes]
     # A member's image is unread until it is built, but it is always built on an official one.
     version = find_spec_version(comparison.tx, database.recipe, spec, image)
-    if not database.config.is_complete and version and version.is_older_than(_NEW_LAYOUT):
+    if (
+        not database.config.is_complete
+        and version
+        and version.is_older_than(FIRST_WITH_VERSIONED_PATH)
+    ):
         paths.append(_DEFAULT_PGDATA)
     innermost = max((p for p in paths if is_within(database.path, p)), key=len, default="")
     targets = {clean_target(mount.Target) for mount in list_mounts(spec.TaskTemplate)}

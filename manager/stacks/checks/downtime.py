@@ -27,7 +27,7 @@ from manager.stacks.progress.availability import is_down, iter_serving_tasks
 from manager.stacks.rules import StackRules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.queries.database_versions import list_upgrades
+from manager.state.queries.database_versions import find_active_upgrade
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.node_status import is_down_but_serving
 from manager.state.queries.replication import is_replication_group
@@ -95,7 +95,7 @@ def _iter_down_services(comparison: Comparison) -> Iterator[Remark]:
     tx = comparison.tx
     changed_ids = {*comparison.pruned_ids, *(watched.id for watched in comparison.watched)}
     for service in list_services(tx, comparison.stack):
-        if service.id in changed_ids or any(o.is_active for o in list_upgrades(tx, service)):
+        if service.id in changed_ids or find_active_upgrade(tx, service):
             continue  # the abort of an upgrade waits for the old server
         if is_down(tx, service, tx.now_ns):
             yield Remark.hazard(

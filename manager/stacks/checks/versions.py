@@ -24,12 +24,11 @@ from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_STOP
 from skep.api.labels.table.databases import DATABASE
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import DeclaredDatabase, find_database
-from skep.api.recipes.versions import MajorVersion, read_tag
+from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH, MajorVersion, read_tag
 from skep.api.types.hazards import HazardKind
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
-_FIRST_WITH_VERSIONED_PATH: Final = MajorVersion((18,))
 _POSTGRES_HOME: Final = "/var/lib/postgresql"
 _GUIDE: Final = "see guides/upgrade-a-database.md in Skep's manual"
 
@@ -138,7 +137,7 @@ def _find_change(
 def _with_path(database: DeclaredDatabase, version: MajorVersion) -> DeclaredDatabase:
     """Give an image that was not read the PGDATA of the official one of its version."""
     name, image = database.recipe.path_variable, database.image or ImageSettings(IsPartial=True)
-    if not (name and image.IsPartial) or version.is_older_than(_FIRST_WITH_VERSIONED_PATH):
+    if not (name and image.IsPartial) or version.is_older_than(FIRST_WITH_VERSIONED_PATH):
         return database
     variable = f"{name}={_POSTGRES_HOME}/{version}/docker"
     return replace(database, image=replace(image, Env=(variable, *image.Env)))

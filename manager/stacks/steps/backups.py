@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,6 +27,7 @@ from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.service_progress import ServiceProgress, overlay_progress
 from manager.stacks.steps.kind import StepKind
 from manager.state.core.transaction import Transaction
+from manager.state.objects.meta import derive_id
 from manager.state.objects.stack import DeployBackup, DeployStep, StackRevision, StackSnapshot
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
@@ -188,7 +188,7 @@ def _find_operation(
 
 def _get_operation_id(revision: StackRevision, backup: DeployBackup) -> str:
     key = f"{revision.id}/{revision.meta.created_ns}/{backup.volume}"
-    return sha256(key.encode()).hexdigest()[:25]
+    return derive_id(key)
 
 
 STEP: Final = StepKind(

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
@@ -25,6 +24,7 @@ from manager.stacks.steps.services import write_step
 from manager.stacks.write.removal import authorize_writes
 from manager.state.core.transaction import Transaction
 from manager.state.objects.major_upgrade import MajorUpgrade, UpgradePlan
+from manager.state.objects.meta import derive_id
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.objects.volume_operation import VolumeOperation
@@ -43,7 +43,7 @@ def find_upgrade(state: State, revision: StackRevision, service: str) -> VolumeO
 
 def _get_operation_id(revision: StackRevision, service: str) -> str:
     key = f"{revision.id}/{revision.meta.created_ns}/upgrade/{service}"
-    return sha256(key.encode()).hexdigest()[:25]
+    return derive_id(key)
 
 
 def _list_plans(revision: StackRevision | None) -> list[UpgradePlan]:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
 from typing import Final
 
 from msgspec import Struct
 
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import StoredObject, derive_id
 
 CLUSTER_STATE: Final = ""
 """The `volume` of the record of the cluster's own backups."""
@@ -15,7 +14,7 @@ CLUSTER_STATE: Final = ""
 
 def backup_record_id(name: str) -> str:
     """Return the id of a record. A volume's record may have another: see `find_backup_record`."""
-    return sha256(name.encode()).hexdigest()[:25]
+    return derive_id(name)
 
 
 class GoodBackup(Struct, frozen=True, kw_only=True):

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
 from typing import Final
 
 from msgspec import Struct
 
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import StoredObject, derive_id
 
 ACCOUNT_ID: Final = "account"
 
 
 def certificate_id(host: str) -> str:
     """Return the id of a host name's certificate."""
-    return sha256(host.encode()).hexdigest()[:25]
+    return derive_id(host)
 
 
 class AcmeAccount(StoredObject, frozen=True, kw_only=True):

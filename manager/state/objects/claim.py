@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import re
-from hashlib import sha256
 
 from msgspec import Struct, field
 
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import StoredObject, derive_id
 from manager.state.objects.restore import RestorePoint
 from skep.api.types.replication import MemberRole
 
 
 def claim_id(service_name: str, slot: int) -> str:
     """Return the id of a slot's claim. A new service with the same name has the same claims."""
-    return sha256(f"{service_name.lower()}.{slot}".encode()).hexdigest()[:25]
+    return derive_id(f"{service_name.lower()}.{slot}")
 
 
 def source_claim_id(realm: str, source: str) -> str:
     """Return the id of the claim on a mount source; `realm` is a stack or service name."""
-    return sha256(f"{realm}/{source}".encode()).hexdigest()[:25]
+    return derive_id(f"{realm}/{source}")
 
 
 class FirstStart(Struct, frozen=True, kw_only=True, gc=False):

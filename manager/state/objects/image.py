@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from msgspec import Struct, field
 
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import StoredObject, derive_id
 from skep.api.references import parse_normalized
 from skep.api.types.assignments import Confinement
 
 
 def local_image_id(repository: str, digest: str, namespace: str) -> str:
     """Return the id of a local image."""
-    return sha256(f"{namespace} {repository}@{digest}".encode()).hexdigest()[:25]
+    return derive_id(f"{namespace} {repository}@{digest}")
 
 
 class LocalTag(Struct, frozen=True, gc=False):

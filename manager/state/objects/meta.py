@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
+
 from msgspec import Struct
 
 
@@ -45,3 +47,8 @@ class StoredObject(Struct, frozen=True, kw_only=True, gc=False):
 
     id: str
     meta: Meta = _EMPTY_META
+
+
+def derive_id(key: str) -> str:
+    """Return the id that every manager derives from a key. Stored objects depend on this hash."""
+    return sha256(key.encode()).hexdigest()[:25]

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from hashlib import sha256
 from typing import Any
 
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
 from manager.state.objects.interner import Interner
-from manager.state.objects.meta import StoredObject
+from manager.state.objects.meta import StoredObject, derive_id
 from manager.state.objects.preview import EndedPreview
 from manager.state.objects.task import TaskNetwork
 from skep.api.reasons.nodes import NodeReason, parse_node_message
@@ -159,7 +158,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
 
 def node_volume_id(node_id: str, name: str) -> str:
     """Return the id of a node's volume."""
-    return sha256(f"{node_id}/{name}".encode()).hexdigest()[:25]
+    return derive_id(f"{node_id}/{name}")
 
 
 class NodeVolume(StoredObject, frozen=True, kw_only=True):

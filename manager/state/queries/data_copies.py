@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
+from manager.state.objects.meta import derive_id
 from manager.state.objects.stack import DeployCleaning, DeployCopy, StackRevision
 from manager.state.queries.stacks import find_latest
 
@@ -22,10 +21,7 @@ def map_awaited_copies(state: View | Transaction, stack: str) -> dict[str, Deplo
     if revision is None or revision.step is None:
         return {}
     prefix = f"{revision.id}/{revision.meta.created_ns}/copy"
-    return {
-        sha256(f"{prefix}/{index}".encode()).hexdigest()[:25]: copy
-        for index, copy in enumerate(revision.step.copies)
-    }
+    return {derive_id(f"{prefix}/{index}"): copy for index, copy in enumerate(revision.step.copies)}
 
 
 def find_cleaning(revision: StackRevision | None) -> DeployCleaning | None:

@@ -49,7 +49,12 @@ def list_upgrades(state: View | Transaction, service: Service) -> list[VolumeOpe
     return [o for o in operations if o.upgrade and o.upgrade.old.id == service.id]
 
 
+def find_active_upgrade(state: View | Transaction, service: Service) -> VolumeOperation | None:
+    """Return a database's major upgrade that is in progress."""
+    return next((o for o in list_upgrades(state, service) if o.is_active), None)
+
+
 def check_not_upgrading(state: View | Transaction, service: Service) -> None:
     """Refuse to change a service whose upgrade will replace its spec. Errors: VolumeBusy."""
-    if upgrade := next((o for o in list_upgrades(state, service) if o.is_active), None):
+    if upgrade := find_active_upgrade(state, service):
         raise VolumeBusy(upgrade)

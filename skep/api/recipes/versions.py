@@ -36,6 +36,10 @@ class MajorVersion(Struct, frozen=True):
         return self.is_older_than(other) or other.is_older_than(self)
 
 
+FIRST_WITH_VERSIONED_PATH: Final = MajorVersion((18,))
+"""From it on, PostgreSQL's image declares /var/lib/postgresql, with a folder for each version."""
+
+
 def find_version(
     recipe: Recipe, reference: str, image: ImageSettings | None
 ) -> MajorVersion | None:

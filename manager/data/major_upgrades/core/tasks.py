@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
@@ -22,6 +21,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import list_member_data
 from manager.runs.core.one_off import build_one_off
 from manager.runs.core.placement import TaskLocation
+from manager.state.objects.meta import derive_id
 from manager.state.objects.task import OneOff, Task
 from manager.state.objects.trial import TrialReplica
 from manager.state.objects.volume_operation import VolumeOperation
@@ -53,7 +53,7 @@ def get_old_database(state: State, operation: VolumeOperation) -> DeclaredDataba
 
 def get_task_id(operation: VolumeOperation, role: Role, slot: int = 0) -> str:
     """Return a task's id, which a new leader derives again. Only probes differ by their slots."""
-    return sha256(f"{operation.id}/{role}/{slot}".encode()).hexdigest()[:25]
+    return derive_id(f"{operation.id}/{role}/{slot}")
 
 
 def build_trial(state: State, operation: VolumeOperation, now_ns: int) -> Task:

@@ -5,11 +5,10 @@ The pull tasks are those of a deploy (manager/stacks/steps/images.py), and name 
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from manager.data.operations.core.tasks import list_running_tasks
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.core.transaction import Transaction
+from manager.state.objects.meta import derive_id
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
@@ -25,7 +24,7 @@ def create_pull_tasks(tx: Transaction, operation: VolumeOperation) -> None:
         container, pull_for = task.spec.ContainerSpec, f"{operation.id}.{task.service_id}"
         if container is None or task.node_id == operation.target_node_id:
             continue
-        if (task_id := sha256(pull_for.encode()).hexdigest()[:25]) not in tx.tasks:
+        if (task_id := derive_id(pull_for)) not in tx.tasks:
             pull = Task(
                 id=task_id,
                 spec=TaskSpec(ContainerSpec=ContainerSpec(Image=container.Image, Command=["true"])),

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -15,6 +13,7 @@ from manager.services.core.backup_settings import (
     explain_foreign_repository,
 )
 from manager.state.objects.backup import BackupRepository, backup_record_id
+from manager.state.objects.meta import derive_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.scopes import find_scope
@@ -70,7 +69,7 @@ def load_repository(state: State, name: str) -> Repository:
     except InvalidArgument as error:
         raise InvalidArgument(f"secret {name} is not a valid repository: {error.message}") from None
     location = parse_location(access.Address)
-    digest = sha256(f"{location.url}/{location.path.rstrip('/')}".encode()).hexdigest()[:25]
+    digest = derive_id(f"{location.url}/{location.path.rstrip('/')}")
     record = state.backup_repositories.get(backup_record_id(name))
     if record is not None and record.address_digest != digest:
         record = None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
@@ -18,6 +17,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import ALERT_QUEUES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.alert import AlertEvent, AlertEventType, AlertQueue
+from manager.state.objects.meta import derive_id
 from skep.api.labels.table.notifications import ALERT_RECEIVER
 from skep.api.types.overview import Finding, FindingLevel
 from skep.process.printable import sanitize_line
@@ -109,7 +109,7 @@ def _describe(event: AlertEvent) -> Iterator[str]:
 
 
 def _hash(name: str, time_ns: int) -> str:
-    return sha256(f"{name}/{time_ns}".encode()).hexdigest()[:25]
+    return derive_id(f"{name}/{time_ns}")
 
 
 ALERT_OUTBOX: Final = Outbox(

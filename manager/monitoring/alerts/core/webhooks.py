@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from hashlib import sha256
 from typing import Final
 
 from msgspec import Struct
@@ -20,6 +19,7 @@ from manager.services.core.backup_settings import group_by_volume, select_own_mo
 from manager.services.core.standby_admission import iter_standby_labels
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.meta import derive_id
 from manager.state.objects.service import Service
 from skep.api.labels.table.notifications import ALERT_RECEIVER
 from skep.api.types.overview import Finding
@@ -64,7 +64,7 @@ class WebhookRouter:
         # Services with equal labels share a queue, and so its requests and its rate limit.
         stack = labels.get(NAMESPACE_LABEL, "")
         values = [stack, *(labels.get(label.name, "") for label in _LABELS)]
-        webhook = Webhook(sha256(repr(values).encode()).hexdigest()[:25], service.id)
+        webhook = Webhook(derive_id(repr(values)), service.id)
         self.webhooks.setdefault(webhook.id, webhook)
         ids.add(webhook.id)
         if stack:

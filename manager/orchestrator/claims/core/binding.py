@@ -170,7 +170,8 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
             return None
         labels = _hand_over_data(tx, consumer, task)
     if _keeps_anonymous_volumes(tx, consumer):
-        labels[KEEPS_ANONYMOUS_LABEL] = PROVISIONAL * (tx.schema >= FIELDS[Claim]["only_task_id"])
+        may_be_provisional = tx.schema >= FIELDS[Claim]["only_task_id"]
+        labels[KEEPS_ANONYMOUS_LABEL] = PROVISIONAL if may_be_provisional else ""
     labels |= build_wait_labels(tx, consumer, task)
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
