@@ -50,6 +50,8 @@ class SshTransport:
             raise Unsupported(f"cannot run ssh for {endpoint}: {error.strerror}") from error
         assert self._process.stdin is not None
         self._input = self._process.stdin
+        # A buffered file's own lock does not cover its `close`, which two threads may call.
+        self._input_lock = threading.Lock()
         self._chunks: queue.Queue[bytes] = queue.Queue(_MAX_QUEUED_CHUNKS)
         self._unread = b""
         self._is_at_end = self._is_closed = False
@@ -74,14 +76,16 @@ class SshTransport:
     def sendall(self, data: bytes) -> None:
         """See Transport."""
         try:
-            self._input.write(data)
-            self._input.flush()
+            with self._input_lock:
+                self._input.write(data)
+                self._input.flush()
         except ValueError:
             raise ConnectionError("the connection is closed") from None
 
     def close_write(self) -> None:
         """See Transport."""
-        self._input.close()
+        with self._input_lock:
+            self._input.close()
 
     def close(self) -> None:
         """See Transport."""
@@ -89,7 +93,7 @@ class SshTransport:
         self._process.kill()
         self._process.wait()
         with suppress(OSError):
-            self._input.close()
+            self.close_write()
         self._stderr.close()
         with suppress(queue.Empty):  # drain the queue, in case the thread is blocked on it
             while True:

@@ -205,9 +205,12 @@ class _Session(SshTransport):
 
     def _send_input(self, stdin: Iterable[bytes]) -> None:
         # The reading side reports the reason of an error.
-        with suppress(OSError, ValueError), closing(self._input):
-            for chunk in itertools.chain([b""], stdin):
-                self.sendall(chunk)
+        with suppress(OSError, ValueError):
+            try:
+                for chunk in itertools.chain([b""], stdin):
+                    self.sendall(chunk)
+            finally:
+                self.close_write()
 
     def _skip_banner(self, chunk: bytes) -> bytes:
         return super()._skip_banner(chunk).removeprefix(BEGIN)
