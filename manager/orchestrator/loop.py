@@ -20,6 +20,7 @@ from manager.orchestrator.core.apply_actions import apply_actions
 from manager.orchestrator.core.dependencies import Dependents
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
+from manager.orchestrator.core.premises import Premises, build_premises
 from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slot_index import SlotIndex
@@ -74,7 +75,7 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_Change = Callable[[Transaction], None]
+_Change = Callable[[Transaction], str]
 
 _ACTIONS_PER_CHANGE = 100
 _CHANGES_PER_COMMIT = 10
@@ -180,7 +181,7 @@ class OrchestrateLoop:
     async def _commit(self, changes: list[_Change], service_ids: list[str]) -> None:
         """Commit the changes. If that fails, plan and commit each service separately."""
         try:
-            await self._store.batch(changes)
+            await self._apply(changes)
         except Unavailable:
             raise
         except Exception:  # not logged here: the faulty service fails again below, and is logged
@@ -188,7 +189,13 @@ class OrchestrateLoop:
                 self._forget(service_id)  # its index has not seen the changes that were committed
                 with isolate("service", service_id, self._retry):
                     view = build_service_view(self._store.view(), service_id, self._nodes)
-                    await self._store.batch(self._plan(view, self._clock.now_s()))
+                    await self._apply(self._plan(view, self._clock.now_s()))
+
+    async def _apply(self, changes: list[_Change]) -> None:
+        """Commit the changes, and plan again for each service whose plan was outdated."""
+        for service_id in filter(None, await self._store.batch(changes)):
+            self._forget(service_id)
+            self._queue.add(service_id)
 
     def _retry(self, service_id: str) -> None:
         self._forget(service_id)
@@ -269,14 +276,13 @@ class OrchestrateLoop:
         self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
             self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / SECOND_NS)
-        if plan.actions:
-            log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
-        if stored is not None and has_group(stored) and plan.actions:
-            return [_build_group_change(stored, view.tasks, plan.actions)]
-        return [
-            _build_actions_change(service_id, stored, chunk)
-            for chunk in split_into_batches(plan.actions, _ACTIONS_PER_CHANGE)
-        ]
+        if not plan.actions:
+            return []
+        log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
+        premises = build_premises(self._store.view(), view, plan.actions)
+        # A group's plan changes its members, so a second part would count as outdated.
+        size = len(plan.actions) if premises.members else _ACTIONS_PER_CHANGE
+        return [partial(_apply_plan, premises, a) for a in split_into_batches(plan.actions, size)]
 
     def _track_nodes(self, view: ServiceView) -> None:
         """Record which node changes must trigger a service's reconciliation.
@@ -397,44 +403,9 @@ def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
     return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)
 
 
-def _build_actions_change(
-    service_id: str, planned_service: Service | None, actions: Sequence[Action]
-) -> _Change:
-    """Return a change that carries out these actions if the service is unchanged."""
-
-    def change(tx: Transaction) -> None:
-        if _is_unchanged(planned_service, tx.services.get(service_id)):
-            apply_actions(tx, actions)
-
-    return change
-
-
-def _build_group_change(
-    planned_service: Service, planned_tasks: Sequence[Task], actions: Sequence[Action]
-) -> _Change:
-    """Return a change that applies a replication group's plan, unless a member has changed since.
-
-    A volume move, for example, may have stopped another member.
-    """
-
-    def change(tx: Transaction) -> None:
-        service = tx.services.get(planned_service.id)
-        if (
-            service is not None
-            and _is_unchanged(planned_service, service)
-            and service.group == planned_service.group
-            and all(tx.tasks.get(task.id) == task for task in planned_tasks)
-        ):
-            apply_actions(tx, actions)
-
-    return change
-
-
-def _is_unchanged(planned_service: Service | None, service: Service | None) -> bool:
-    if planned_service is None or service is None:
-        return planned_service is service
-    return (
-        planned_service.is_removed is service.is_removed
-        and planned_service.spec_version == service.spec_version
-        and planned_service.spec == service.spec
-    )
+def _apply_plan(premises: Premises, actions: Sequence[Action], tx: Transaction) -> str:
+    """Apply a part of a plan; return the service's id instead if the plan is outdated."""
+    if not premises.hold(tx):
+        return premises.service_id
+    apply_actions(tx, actions)
+    return ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -107,6 +108,25 @@ def test_old_task_runs_on_if_its_replacement_cannot_be_prepared(
     cluster.wait(20)
 
     assert (list_images(cluster), get_service(cluster).update_status.State) == (["a"] * 3, "paused")
+
+
+def test_task_that_becomes_healthy_amid_the_plan_of_its_update_serves_on(cluster: Cluster) -> None:
+    for agent in cluster.agents.values():
+        agent.start_times_s = {"a": 100}
+    create(cluster, with_container(spec(replicas(1)), Mounts=VOLUME))
+    service = get_service(cluster)
+
+    async def update_and_report() -> None:
+        changed, version = with_container(service.spec, Image="b"), service.meta.version_index
+        request = asyncio.create_task(update_service(cluster.env, "web", version, changed))
+        for agent in cluster.agents.values():
+            agent.kill_all(S.STARTING, end_state=S.RUNNING)
+        await request
+
+    cluster.call(update_and_report())
+    cluster.wait(15)
+
+    assert (list_images(cluster), cluster.disruptions.violations) == (["b"], [])
 
 
 def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: Cluster) -> None:
