@@ -49,7 +49,9 @@ def test_rows_survive_each_change_between_one_server_and_three():
         assert add_row(group, 2, 2) == ["1", "2"]
 
         plan = group.run(example("database-failover.md", "off"))
-        assert list_changes(plan) == {"x-skep.failover: true -> false"}
+        image, switch = sorted(list_changes(plan))
+        assert switch == "x-skep.failover: true -> false"
+        assert re.fullmatch(r"image: \S+ -> postgres:17\S*", image)
         assert add_row(group, 1, 3) == ["1", "2", "3"]
 
         # The stale members lack the last row. This time, the image is the user's own build.

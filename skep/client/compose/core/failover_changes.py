@@ -18,10 +18,11 @@ from skep.client.compose.core.failover_conflicts import get_secret_key
 
 _CONTAINER: Final = "TaskTemplate.ContainerSpec."
 _MARKER: Final = f"{_CONTAINER}Env.SKEP_MEMBER_SLOT"
+_IMAGE: Final = f"{_CONTAINER}Image"
 _PATHS: Final = frozenset(
     {
         *(f"Labels.{key}" for key in (*MEMBER_LABELS, *BUILD_RECORD_KEYS)),
-        *(f"{_CONTAINER}{name}" for name in ("Image", "Command")),
+        f"{_CONTAINER}Command",
         *(f"{_CONTAINER}Env.SKEP_MEMBER_{name}" for name in ("SERVICE", "SLOT", "SECRET_FILE")),
         "TaskTemplate.Placement.MaxReplicas",
     }
@@ -34,7 +35,10 @@ _PREFIXES: Final = (
 
 
 def fold_failover(service: str, fields: Sequence[FieldChange]) -> list[FieldChange]:
-    """Return a service's changes with one for failover, if that is turned on or off."""
+    """Return a service's changes with one for failover, if that is turned on or off.
+
+    The line for the image stays, unless it only names the members' build, which has its own line.
+    """
     marker = next((f for f in fields if f.Path == _MARKER and None in (f.Old, f.New)), None)
     if marker is None:
         return [*fields]
@@ -50,7 +54,11 @@ def fold_failover(service: str, fields: Sequence[FieldChange]) -> list[FieldChan
     switch = ("false", "true") if is_on else ("true", "false")
     return [
         FieldChange(f"Labels.{FAILOVER}", *switch),
-        *(field for field, on in zip(fields, forward, strict=True) if not _is_expanded(on, items)),
+        *(
+            field
+            for field, on in zip(fields, forward, strict=True)
+            if not (_is_expanded(on, items) or (is_on and field.Path == _IMAGE))
+        ),
     ]
 
 

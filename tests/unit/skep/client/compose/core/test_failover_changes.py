@@ -1,4 +1,4 @@
-"""A plan shows the conversion to a group, and the way back, as one line."""
+"""A plan shows the fields that failover adds or removes as one line."""
 
 import pytest
 
@@ -29,9 +29,15 @@ def plan(folder, old, new, defaults=StackDefaults.V0_6, hide=list):
 
 
 @pytest.mark.parametrize("hide", [list, hide_changes])
-def test_conversion_and_way_back_have_one_line(folder, hide):
+def test_conversion_has_one_line(folder, hide):
     assert plan(folder, SINGLE, GROUP, hide=hide) == [ON]
-    assert plan(folder, GROUP, SINGLE, hide=hide) == [OFF]
+
+
+@pytest.mark.parametrize("hide", [list, hide_changes])
+def test_way_back_also_names_the_image_that_takes_over(folder, hide):
+    lines = plan(folder, GROUP, SINGLE.replace("postgres:17", "postgis/postgis:17-3.5"), hide=hide)
+
+    assert lines == [OFF, "image: shop-db -> postgis/postgis:17-3.5"]
 
 
 def test_other_changes_of_the_same_deploy_keep_their_lines(folder):
