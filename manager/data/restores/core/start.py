@@ -16,6 +16,7 @@ from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import check_not_dissolving
 from manager.orchestrator.core.database_passwords import list_managed_passwords, list_password_ids
+from manager.secrets.core.password_rotation import list_carrying_secrets
 from manager.services.core.backup_admission import is_database_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
@@ -137,17 +138,23 @@ def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) 
     specs = [*(slot.spec for slot in group.slots), *(service.spec for service in clients)]
     containers = (spec.TaskTemplate.ContainerSpec for spec in specs)
     references = (ref for container in containers if container for ref in container.Secrets)
-    ids = {ref.SecretID for ref in references}.difference(_iter_managed_password_ids(volume, group))
+    managed_ids = _iter_managed_password_ids(state, volume, group)
+    ids = {ref.SecretID for ref in references}.difference(managed_ids)
     secrets = filter(None, map(state.secrets.get, ids))
     return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})
 
 
-def _iter_managed_password_ids(volume: RestoredVolume, group: DataGroup) -> Iterator[str]:
-    """Yield the secrets that a recipe sets in the restored server. An env file may hold more."""
+def _iter_managed_password_ids(
+    state: State, volume: RestoredVolume, group: DataGroup
+) -> Iterator[str]:
+    """Yield the secrets with a password that a recipe sets. An env file may hold more."""
     for slot in group.slots:
         if source := find_member_secret(slot.spec):  # the primary sets this password itself
             yield source.id
         if is_database_of(slot, volume.name) and list_managed_passwords(slot.spec):
             template, labels = slot.spec.TaskTemplate, slot.spec.Labels
             env_ids = {source.id for source in find_env_files(template, labels)}
-            yield from list_password_ids(template, labels) - env_ids
+            for secret_id in list_password_ids(template, labels) - env_ids:
+                yield secret_id
+                if secret := state.secrets.get(secret_id):
+                    yield from (copy.id for copy in list_carrying_secrets(state, secret))
