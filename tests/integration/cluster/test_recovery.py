@@ -127,6 +127,19 @@ def test_backup_restores_the_cluster_on_another_machine() -> None:
         assert json.loads(labels) == {"disk": "ssd"}
 
 
+def wait_for_status(host: Host, text: str) -> None:
+    outputs = []
+
+    def has_text() -> bool:
+        outputs.append(host.skep("status", check=False))
+        return text in outputs[-1]
+
+    try:
+        wait_until(has_text, f"{text!r} in the status of {host.hostname}", 30)
+    except AssertionError as error:
+        raise AssertionError("\n".join([str(error), *dict.fromkeys(outputs)])) from None
+
+
 def test_manager_with_a_full_disk_stops_and_recovers() -> None:
     """It cannot write its Raft log, so it stops instead of losing entries; the others continue."""
     with hosts_on_a_lan(3) as hosts:
@@ -138,9 +151,7 @@ def test_manager_with_a_full_disk_stops_and_recovers() -> None:
         written = {write_with_retry(others[0], 30) for _ in range(3)}
         wait_until(lambda: "disk is full" in full.info()["Error"], "the disk error", 30)
         for host in (others[0], full):
-            wait_until(
-                lambda h=host: "its manager stops" in h.skep("status", check=False), "the cause", 30
-            )
+            wait_for_status(host, "its manager stops")
 
         full.free_disk()
         wait_for_managers(full, 3)
