@@ -18,7 +18,7 @@ from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first, wait_forever
 
-RunScript: TypeAlias = Callable[[str, str], Awaitable[int]]
+RunScript: TypeAlias = Callable[[str, str], Awaitable[tuple[int, str]]]
 
 _FAILURES_UNTIL_REFUSAL: Final = 4  # a server that changes its role fails for a moment
 _MAX_DELAY_S: Final = 60.0
@@ -37,7 +37,7 @@ class PasswordSetter:
 
     async def attempt(self, container_id: str) -> None:
         """Run the script once. Its output is dropped, since a server's error may quote a value."""
-        exit_code = await self._run_script(container_id, self._script)
+        exit_code, _ = await self._run_script(container_id, self._script)
         # A script that has timed out has not heard the server's answer.
         is_refusal = exit_code not in (0, TRY_AGAIN, NO_EXIT_CODE)
         self._failures = self._failures + 1 if is_refusal else 0

@@ -15,14 +15,11 @@ from skep.process.times import MINUTE_NS
 _TIMEOUT_NS: Final = MINUTE_NS
 
 
-async def run_script(env: ContainersEnv, container_id: str, script: str) -> int:
-    """Return a script's exit code; NO_EXIT_CODE if it cannot start, or does not end in time."""
-    exit_code, _ = await read_script(env, container_id, script)
-    return exit_code
+async def run_script(env: ContainersEnv, container_id: str, script: str) -> tuple[int, str]:
+    """Return a script's exit code, and its output, in which no secret is masked.
 
-
-async def read_script(env: ContainersEnv, container_id: str, script: str) -> tuple[int, str]:
-    """Like `run_script`, but also return the output, in which no secret is masked."""
+    The code is NO_EXIT_CODE if the script cannot start, or does not end in time.
+    """
     try:
         record = env.store.resolve(container_id)
         check_can_exec(record)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from typing import Final, Never, TypeAlias
+from typing import Final, Never
 
+from agent.databases.passwords import RunScript
 from skep.api.recipes.recipe import TRY_AGAIN
 from skep.api.types.database_settings import SettingsReport, SettingsState
 from skep.process.clock import Clock
-
-ReadScript: TypeAlias = Callable[[str, str], Awaitable[tuple[int, str]]]
 
 _NAME: Final = re.compile(r"^setting ([\w.]+)$", re.MULTILINE)
 _STATES: Final = {0: SettingsState.CHECKED, TRY_AGAIN: SettingsState.PENDING}
@@ -21,15 +20,15 @@ _INTERVAL_S: Final = 30.0
 class SettingsMonitor:
     """Repeats one task's check, since a statement or a reload can change a setting at any time."""
 
-    def __init__(self, read_script: ReadScript, clock: Clock, script: str) -> None:
+    def __init__(self, run_script: RunScript, clock: Clock, script: str) -> None:
         self.report = SettingsReport(State=SettingsState.PENDING)
-        self._read_script = read_script
+        self._run_script = run_script
         self._clock = clock
         self._script = script
 
     async def check(self, container_id: str) -> None:
         """Run the script once. While the server does not answer, its last answer stands."""
-        exit_code, output = await self._read_script(container_id, self._script)
+        exit_code, output = await self._run_script(container_id, self._script)
         state = _STATES.get(exit_code, SettingsState.UNKNOWN)
         names = () if state is SettingsState.UNKNOWN else tuple(sorted({*_NAME.findall(output)}))
         report = SettingsReport(State=state, Names=names)

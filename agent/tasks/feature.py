@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from agent.databases.scripts import read_script, run_script
+from agent.databases.scripts import run_script
 from agent.executor.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
@@ -100,7 +100,6 @@ def _create(context: NodeContext) -> Hooks:
                 partial(run_probe, containers), context.clock, engine.overlay.state.local_roles
             ),
             run_script=partial(run_script, containers),
-            read_script=partial(read_script, containers),
             files=create_task_files(containers),
             credential_files=context.get(TmpfsCredentialFiles),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", context.app),

@@ -16,7 +16,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.databases.passwords import PasswordSetter, RunScript
-from agent.databases.settings import ReadScript, SettingsMonitor
+from agent.databases.settings import SettingsMonitor
 from agent.executor.core.assignments import Assignments, AssignmentsMessage, RunningTask
 from agent.executor.core.task_to_container import (
     TaskContainer,
@@ -107,7 +107,6 @@ class WorkerEnv:
     probes: PortProbes | None = None
     replication: ReplicationEnv | None = None
     run_script: RunScript | None = None
-    read_script: ReadScript | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
@@ -410,10 +409,8 @@ class TaskWorker:
         if self._env.run_script and database and database.passwords and is_replica:
             runner.password_setter = PasswordSetter(self._env.run_script, self._env.clock, database)
         script = database.build_settings_check() if database and is_replica else ""
-        if self._env.read_script and script:
-            runner.settings_monitor = SettingsMonitor(
-                self._env.read_script, self._env.clock, script
-            )
+        if self._env.run_script and script:
+            runner.settings_monitor = SettingsMonitor(self._env.run_script, self._env.clock, script)
         self._runners[task.ID] = runner
         return runner
 

@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 from msgspec import Struct
 
+from manager.state.queries.images import get_image
 from skep.api.errors import InvalidArgument
 from skep.api.types.tasks import TaskSpec
 
@@ -53,11 +54,6 @@ def join_searchable(*texts: str) -> str:
 def to_natural_key(name: str) -> str:
     """Return a sort key that ignores case and compares numbers by value: node2 < node10."""
     return _NUMBER.sub(lambda number: f"{len(number[1]):03}{number[1]}", name.casefold())
-
-
-def get_image(spec: TaskSpec) -> str:
-    """Return the image of a task or of a service's template."""
-    return "" if spec.ContainerSpec is None else spec.ContainerSpec.Image
 
 
 def get_image_name(spec: TaskSpec) -> str:

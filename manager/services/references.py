@@ -11,7 +11,6 @@ from manager.access.core.findings import check_socket_grant
 from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
 from manager.gateway.core.option_admission import check_options
-from manager.reporting.search import get_image
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets, collect_referring_labels
 from manager.secrets.core.reload_admission import check_variable_templates
@@ -25,6 +24,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.cluster_network import find_network
+from manager.state.queries.images import get_image
 from manager.state.queries.local_images import describe_missing_image
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.secret_versions import get_original_name

@@ -24,8 +24,8 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.cluster_network import find_network, network_to_api
-from manager.state.queries.databases import get_reference
 from manager.state.queries.image_registry import get_registry
+from manager.state.queries.images import get_image
 from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import get_min_wire_version
 from skep.api.types.assignments import (
@@ -282,7 +282,7 @@ def _find_authority(task: Task, service: Service | None, view: View) -> Service 
     if operation is None or operation.upgrade is None:
         return service
     new = operation.upgrade.new
-    return new if get_reference(task.spec) == get_reference(new.spec.TaskTemplate) else service
+    return new if get_image(task.spec) == get_image(new.spec.TaskTemplate) else service
 
 
 def get_task_access(task: Task, view: View) -> tuple[str, Confinement]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from manager.dispatcher.core.assign import get_task_access
-from manager.reporting.search import get_image
 from manager.state.core.query import View
+from manager.state.queries.images import get_image
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
 from skep.api.image_mounts import iter_mounted_images

@@ -10,11 +10,11 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from manager.reporting.search import get_image
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Revision, Service
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.images import get_image
 from manager.state.queries.specs_in_use import specs_in_use, task_specs_in_use
 from manager.state.queries.task_state import is_active
 from skep.api.references import InvalidReference, parse_normalized

@@ -8,11 +8,11 @@ from manager.images.core.inventory import ImageInventory
 from manager.images.core.needed import build_grant
 from manager.images.core.observe import list_reports
 from manager.reporting.finding import FindingSubject
-from manager.reporting.search import get_image
 from manager.state.core.query import View
 from manager.state.objects.image import LocalImage, local_image_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.images import get_image
 from manager.state.queries.scopes import get_image_namespace
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.overview import Finding, FindingLevel

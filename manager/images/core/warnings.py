@@ -9,10 +9,10 @@ from typing import Final
 from manager.images.core.inventory import ImageInventory, NodeImage
 from manager.orchestrator.core.slots import list_eligible_node_ids
 from manager.reporting.finding import join_names
-from manager.reporting.search import get_image
 from manager.state.core.query import View
 from manager.state.objects.image import local_image_id
 from manager.state.objects.service import Service
+from manager.state.queries.images import get_image
 from manager.state.queries.local_images import describe_missing_image, list_older_node_ids
 from manager.state.queries.node_status import get_node_name
 from skep.api.labels.table.services import BUILT_FROM

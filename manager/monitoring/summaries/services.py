@@ -12,7 +12,7 @@ from manager.monitoring.summaries.batching import iter_timed_batches, render_pag
 from manager.monitoring.summaries.jobs import summarize_job
 from manager.orchestrator.core.defaults import get_service_policy
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
-from manager.reporting.search import SummaryQuery, get_image, get_image_name
+from manager.reporting.search import SummaryQuery, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name
 from manager.stacks.environment_status import render_environment
@@ -20,6 +20,7 @@ from manager.stacks.status import require_revisions, to_history_entry
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.images import get_image
 from manager.state.queries.previews import list_previews
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import is_halted, is_latest_update

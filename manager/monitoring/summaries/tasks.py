@@ -14,7 +14,7 @@ from manager.monitoring.summaries.batching import iter_timed_batches, render_pag
 from manager.monitoring.summaries.services import find_services
 from manager.orchestrator.core.dirty import CanaryClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
-from manager.reporting.search import SummaryQuery, get_image
+from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
 from manager.runs.core.one_off import get_exit_code
 from manager.secrets.kinds import SECRET
@@ -24,6 +24,7 @@ from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.tables import NODES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
+from manager.state.queries.images import get_image
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.refs import resolve, resolve_task
 from manager.tasks.core.index_entry import TaskEntry, get_recency_key

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.images import get_image
 from manager.state.queries.targets import is_live_task
 from skep.api.databases import get_program_image
 from skep.api.labels.table.services import BUILT_FROM
@@ -23,7 +24,7 @@ def has_same_image(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 def has_same_repository(first: ServiceSpec, second: ServiceSpec) -> bool:
     """Return whether two specs' images differ at most in their tags and digests."""
-    first_image, second_image = (_get_image(spec.TaskTemplate) for spec in (first, second))
+    first_image, second_image = (get_image(spec.TaskTemplate) for spec in (first, second))
     return _get_repository(first_image) == _get_repository(second_image)
 
 
@@ -46,16 +47,12 @@ def _has_run_image(view: View | Transaction, service: Service, spec: ServiceSpec
 
 
 def _list_identities(template: TaskSpec, labels: Mapping[str, str]) -> set[str]:
-    reference, _, digest = _get_image(template).partition("@")
+    reference, _, digest = get_image(template).partition("@")
     repository = _get_repository(get_program_image(reference, labels))
     # Without the cache, a second build of one source has another digest.
     label = BUILT_FROM.read(labels)
     source = label.partition(":")[0] if is_built_from(label, digest) else ""
     return {repository, digest, source} - {"", UNKNOWN_SOURCE}
-
-
-def _get_image(template: TaskSpec) -> str:
-    return template.ContainerSpec.Image if template.ContainerSpec else ""
 
 
 def _get_repository(image: str) -> str:

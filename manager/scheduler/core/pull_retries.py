@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 
-from manager.reporting.search import get_image
 from manager.scheduler.core.filters import Filter
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.images import get_image
 from manager.state.queries.local_images import list_older_node_ids
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.tasks import TaskState

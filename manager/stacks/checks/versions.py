@@ -14,7 +14,8 @@ from manager.stacks.checks.databases import compare_databases
 from manager.stacks.core.remarks import Remark, RemarkLevel, build_data_hazard
 from manager.state.objects.major_upgrade import MajorUpgrade, UpgradePlan
 from manager.state.queries.database_versions import find_data_version, find_spec_version
-from manager.state.queries.databases import find_reported_image, get_reference
+from manager.state.queries.databases import find_reported_image
+from manager.state.queries.images import get_image
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
 from skep.api.databases import get_program_image, is_within
@@ -124,7 +125,7 @@ def _find_change(
     new_version = find_spec_version(tx, new.recipe, new_spec, image)
     if old_version is None or new_version is None or not old_version.differs_from(new_version):
         return None
-    old_tag = read_tag(old.recipe, get_reference(old_spec.TaskTemplate))
+    old_tag = read_tag(old.recipe, get_image(old_spec.TaskTemplate))
     if new_version.is_from_tag and old_tag is not None and old_tag.differs_from(old_version):
         return None  # these tags count something else
     old, new = _with_path(old, old_version), _with_path(new, new_version)
@@ -178,7 +179,7 @@ def _explain_manual_upgrade(comparison: Comparison, change: VersionChange) -> st
         labels = list_backup_labels(spec)
         if any(BACKUP_STOP.read(one) or BACKUP_DUMP.is_set(one) for one in labels):
             return f"{BACKUP_STOP} or {BACKUP_DUMP} replaces the recipe's dump"
-        if "timescaledb" in get_program_image(get_reference(spec.TaskTemplate), spec.Labels):
+        if "timescaledb" in get_program_image(get_image(spec.TaskTemplate), spec.Labels):
             return "TimescaleDB has its own steps for a load"
     if any(mount.Type != "volume" or not mount.Source for mount in change.old.list_mounts()):
         return "they are not in a named volume"

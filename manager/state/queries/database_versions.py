@@ -7,7 +7,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.databases import find_reported_image, get_reference
+from manager.state.queries.databases import find_reported_image
+from manager.state.queries.images import get_image
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.labels.table.databases import DATABASE
 from skep.api.recipes.recipe import RECIPES, Recipe
@@ -25,20 +26,20 @@ def find_data_version(state: View | Transaction, service: Service) -> MajorVersi
     restored_ns = max((point.copies_ns for point in points), default=0)
     tasks = [t for t in state.unfiltered.tasks.by(service=service.id) if t.running_ns > restored_ns]
     last = max(tasks, key=lambda task: task.running_ns, default=None)
-    return find_version(recipe, get_reference(last.spec), last.status.Image) if last else None
+    return find_version(recipe, get_image(last.spec), last.status.Image) if last else None
 
 
 def find_spec_version(
     state: View | Transaction, recipe: Recipe, spec: ServiceSpec, image: ImageSettings | None = None
 ) -> MajorVersion | None:
     """Return the version of a spec's image. `image` is a client's reading of it."""
-    reference = get_reference(spec.TaskTemplate)
+    reference = get_image(spec.TaskTemplate)
     version = find_version(recipe, reference, find_reported_image(state, spec) or image)
     if version is not None or (service := state.services.find(name=spec.Name)) is None:
         return version
     # A built image has no telling tag, and the history of tasks is short.
     for upgrade in (operation.upgrade for operation in list_upgrades(state, service)):
-        if upgrade and get_reference(upgrade.old.spec.TaskTemplate) == reference:
+        if upgrade and get_image(upgrade.old.spec.TaskTemplate) == reference:
             return MajorVersion((upgrade.plan.old_version,))
     return None
 

@@ -10,13 +10,12 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.images import get_image
 from skep.api.behavior_changes.v0_6 import IMAGES_IN_RECIPES
 from skep.api.databases import declares_database
 from skep.api.recipes.declared import DeclaredDatabase, find_database
-from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import TaskSpec
 
 _INVENTORIES_SCHEMA: Final = 6
 
@@ -44,17 +43,12 @@ def find_task_database(state: View | Transaction, task: Task) -> DeclaredDatabas
 
 def find_reported_image(state: View | Transaction, spec: ServiceSpec) -> ImageSettings | None:
     """Return the settings of a spec's image, if a task of its service has reported them."""
-    state, reference = state.unfiltered, get_reference(spec.TaskTemplate)
+    state, reference = state.unfiltered, get_image(spec.TaskTemplate)
     service = state.services.find(name=spec.Name)
     tasks = [
         task
         for task in (state.tasks.by(service=service.id) if service else ())
-        if task.status.Image and get_reference(task.spec) == reference
+        if task.status.Image and get_image(task.spec) == reference
     ]
     # A tag without a digest may have meant another image for an older task.
     return max(tasks, key=lambda task: task.meta.created_ns).status.Image if tasks else None
-
-
-def get_reference(template: TaskSpec) -> str:
-    """Return the name of a template's image."""
-    return (template.ContainerSpec or ContainerSpec()).Image

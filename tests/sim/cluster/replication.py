@@ -139,12 +139,12 @@ class SimulatedGroups(dict[str, SimulatedGroup]):
         self[container.service].machines[container] = machine
         return self[container.service].answer(container, probe)
 
-    async def set_password(self, machine: Machine, name: str, _script: str) -> int:
+    async def set_password(self, machine: Machine, name: str, _script: str) -> tuple[int, str]:
         """Act as PostgreSQL's recipe: a primary sets its password, and a standby only checks it."""
         member = machine.engine.containers.get(name)
         if member is None or member.service not in self:
-            return 0
+            return 0, ""
         group, password = self[member.service], member.variables.get("POSTGRES_PASSWORD", "")
         if member is group.last_primary:
             group.password = password
-        return 0 if group.password == password else TRY_AGAIN
+        return 0 if group.password == password else TRY_AGAIN, ""

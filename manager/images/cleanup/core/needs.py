@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from manager.dispatcher.core.assign import get_task_access
 from manager.images.core.needed import SpecImage, list_source_ids, list_spec_images
-from manager.reporting.search import get_image
 from manager.state.core.query import View
+from manager.state.queries.images import get_image
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
 from skep.api.image_mounts import iter_mounted_images

@@ -25,7 +25,7 @@ async def test_problem_follows_the_exit_codes(exit_codes, problem):
     remaining = iter(exit_codes)
 
     async def run_script(_container_id, _script):
-        return next(remaining)
+        return next(remaining), ""
 
     database = find_database(TaskSpec(), {"skep.database": "postgres"})
     setter = PasswordSetter(run_script, FakeClock(), database)
