@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
+from copy import copy
 from enum import StrEnum, auto
 from pathlib import Path
 from random import Random
@@ -88,6 +89,12 @@ class SimulatedLog(FakeLog):
         super().__init__(raft_id)
         self._disk = disk
 
+    def copy_to(self, disk: Disk) -> SimulatedLog:
+        """Return a log with the same content, on a disk."""
+        log = copy(self)
+        log.entries, log.chunks, log._disk = list(self.entries), dict(self.chunks), disk
+        return log
+
     async def write(self, batch: WriteBatch) -> None:
         await super().write(batch)
         self.batches.clear()
@@ -111,13 +118,13 @@ class SimulatedLogFiles:
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
-        self._log: SimulatedLog | None = None
+        self.log: SimulatedLog | None = None
 
     async def create(self, path: Path, _cipher) -> None:
         if await self.exists(path):
             raise LogDamaged(f"{path} exists")
         await self._disk.write()
-        self._log = SimulatedLog(self._disk.random.randrange(1, 1 << 63), self._disk)
+        self.log = SimulatedLog(self._disk.random.randrange(1, 1 << 63), self._disk)
         await asyncio.to_thread(path.touch)
 
     async def exists(self, path: Path) -> bool:
@@ -127,7 +134,7 @@ class SimulatedLogFiles:
         await self._disk.read()
         if not await self.exists(path):
             raise LogDamaged(f"{path} is missing")
-        log = self._log
+        log = self.log
         log.fails = False
         log.chunks = {
             key: data for key, data in log.chunks.items() if key[0] == log.snapshot.handle

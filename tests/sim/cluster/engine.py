@@ -36,7 +36,7 @@ MISSING, CRASHING = "missing", "crashing"
 FATAL, WRONG = b"fatal", b"wrong"
 _MAX_PULL_S, _MAX_START_S, _MAX_STOP_S = 3.0, 0.3, 1.0
 _CRASH_S, _HEALTHY_S = 1.0, 2.0
-_UNKNOWN_EXIT_CODE = 255
+UNKNOWN_EXIT_CODE = 255
 
 
 @dataclass(eq=False)
@@ -148,7 +148,7 @@ class SimulatedEngine:
 
     def lose_power(self) -> None:
         for container in self.list_running():
-            self.end(container, _UNKNOWN_EXIT_CODE)
+            self.end(container, UNKNOWN_EXIT_CODE)
 
     def start_daemon(self) -> None:
         """Forget the starts and restarts that the last daemon had in progress."""
