@@ -3,7 +3,7 @@
 When the manager is ready to accept connections, it prints a line of JSON to standard output:
 {"ready": true, "locked": ..., "node_id": ...}. With --auto-unlock, a locked manager prints another
 line after each unlock attempt, with "error" set if the attempt failed. On a fatal error, it prints
-{"error": ..., "code": ...}. Logs go to standard error.
+{"error": ..., "code": ..., "is_damaged": ...}. Logs go to standard error.
 Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherwise.
 """
 
@@ -25,6 +25,7 @@ from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from skep.api.errors import SkepError
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
+from skep.api.swarm_errors import DamagedState
 from skep.process.gc_tuning import freeze_imports
 from skep.process.logs import configure_logging
 from skep.process.manager_exit import EXIT_CODE_REMOVED
@@ -77,7 +78,8 @@ def main() -> int:
             log.exception("manager.failed")
             cause = SkepError(f"internal error: {type(cause).__name__}: {cause}")
         log.critical("manager.ended", error=cause.message)
-        _print_json({"error": cause.message, "code": cause.http})
+        is_damaged = isinstance(cause, DamagedState)
+        _print_json({"error": cause.message, "code": cause.http, "is_damaged": is_damaged})
         return EXIT_CODE_REMOVED if isinstance(cause, RemovedFromCluster) else 1
     return 0
 

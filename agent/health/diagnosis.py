@@ -112,7 +112,7 @@ def describe_broken_paths(
     return problems
 
 
-def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
+def describe_stopped_manager(status: SwarmStatus, remedy: str) -> list[NodeProblem]:
     """Return a problem if the node's manager has stopped after an error, or was removed."""
     if status.error and status.manager is ManagerPhase.STARTING:
         message = f"its own manager has stopped, and is started again: {status.error}"
@@ -120,7 +120,7 @@ def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
         message = f"it has the role of a manager, but no manager is running on it: {status.error}"
     else:
         return []
-    return [NodeProblem(reason="manager-stopped", message=message)]
+    return [NodeProblem(reason="manager-stopped", message=message, remedy=remedy)]
 
 
 async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:

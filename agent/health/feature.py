@@ -51,7 +51,9 @@ def create_monitor(context: NodeContext) -> HealthMonitor:
     """Add the monitor, with the sources that need no engine."""
     health, node = context.add(HealthMonitor(context.clock)), context.node
     health.add_problem_source("the node", node.list_problems)
-    health.add_problem_source("the manager", lambda: describe_stopped_manager(node.status))
+    health.add_problem_source(
+        "the manager", lambda: describe_stopped_manager(node.status, node.remedy)
+    )
     return health
 
 

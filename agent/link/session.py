@@ -126,11 +126,7 @@ class RemovedFromSwarm(Forbidden):
     """The managers no longer know this node."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(
-            f"the managers refuse this node ({reason}): if it was removed from the swarm, let it "
-            "leave (`skep node rm USER@HOST` on your computer, or `docker swarm leave --force` on "
-            "this node), and join again"
-        )
+        super().__init__(f"the managers refuse this node ({reason})")
 
 
 class ManagerSession:

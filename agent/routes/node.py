@@ -22,6 +22,7 @@ from skep.api.http.bodies import JsonResponse, body
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
+from skep.api.remedies import append_remedy
 from skep.api.types.audit import AuditPage
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
@@ -59,7 +60,7 @@ async def list_problems(env: SwarmEnv, should_probe_paths: bool) -> list[Finding
             Reason=problem.reason,
             Kind="node",
             Name=os.uname().nodename,
-            Message=sanitize_line(problem.message),
+            Message=append_remedy(sanitize_line(problem.message), problem.remedy),
             Command="skep doctor",
         )
         for problem in (*manager_problems, *problems)

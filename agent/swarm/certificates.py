@@ -25,6 +25,7 @@ from agent.swarm.ports.certificates import (
     NodeCertificateStore,
 )
 from skep.api.errors import Internal, SkepError, Unavailable
+from skep.api.swarm_errors import DamagedState
 from skep.api.types.nodes import NodeRole, TLSInfo
 from skep.pki.certificates import (
     CertificateRole,
@@ -128,14 +129,11 @@ class NodeCertificates:
         return replace(info, TrustRoot=roots.decode())
 
     async def load(self) -> None:
-        """Read the certificate from disk. Errors: Internal if it is damaged."""
+        """Read the certificate from disk. Errors: DamagedState."""
         try:
             await self._load()
         except (BadCertificate, UnusableKey) as cause:
-            raise Internal(
-                f"this node's certificate is damaged ({cause.message}): leave the "
-                "swarm (docker swarm leave --force) and join again"
-            ) from cause
+            raise DamagedState(f"this node's certificate is damaged ({cause.message})") from cause
 
     async def unlock(self, unlock_key: str) -> None:
         """Decrypt the key of a locked manager. Errors: InvalidUnlockKey."""

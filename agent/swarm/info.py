@@ -17,6 +17,7 @@ from agent.swarm.core.swarm_status import (
 from agent.swarm.env import SwarmMembership
 from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from skep.api.errors import SkepError
+from skep.api.remedies import append_remedy
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
 
 _MANAGER_TIMEOUT_S = 3.0
@@ -76,7 +77,7 @@ class SwarmView:
             NodeAddr=split_host_port(node.state.advertise, 0)[0],
             LocalNodeState=get_local_node_state(status),
             ControlAvailable=is_control_available(status),
-            Error=status.error or node.error_message,
+            Error=append_remedy(status.error or node.error_message, node.remedy),
             RemoteManagers=managers or None,
         )
         return (

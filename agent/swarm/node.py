@@ -27,6 +27,7 @@ from agent.link.messages import SessionMessage, SessionRequest
 from agent.link.relay_fallback import RelayFallback
 from agent.link.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.core.address_change import list_other_managers
 from agent.swarm.core.node_state import KnownManager, SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.node_features import NodeFeatures, merge_loops
@@ -38,6 +39,8 @@ from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier
 from skep.api.addresses import local_address
 from skep.api.errors import Internal, SkepError, Unavailable
+from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
+from skep.api.swarm_errors import DamagedState
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
@@ -117,6 +120,7 @@ class SwarmNode:
         self._has_session = False
         self._membership_error = ""
         self._fatal_error = ""
+        self._has_damaged_identity = False
         self._session_error = ""
         self._is_refused = False
         self._status_deadline_s = 0.0
@@ -176,7 +180,35 @@ class SwarmNode:
             has_session=self._has_session,
             is_expired=self._env.certificates.is_expired,
             error=self._manager.status.error or self._membership_error or self._fatal_error,
+            fault=self._find_fault(),
         )
+
+    @property
+    def is_only_manager(self) -> bool:
+        """Whether the node knows no manager but its own."""
+        return self._env.certificates.role is not NodeRole.WORKER and not list_other_managers(
+            self.state
+        )
+
+    @property
+    def remedy(self) -> str:
+        """What the operator must do about the status's error; "" if it needs no operator."""
+        if (fault := self._find_fault()) is None:
+            return ""
+        facts = NodeFacts(
+            ref=self.node_id or "NODE",
+            is_only_manager=self.is_only_manager,
+            is_manager=any(m.address == self.state.advertise for m in self.state.managers),
+            has_quorum=self._session is not None and self._session.link is not None,
+        )
+        return describe_remedy(fault, facts)
+
+    def _find_fault(self) -> NodeFault | None:
+        if self._has_damaged_identity:
+            return NodeFault.IDENTITY
+        if self._is_refused:
+            return NodeFault.REMOVED
+        return NodeFault.MANAGER_STATE if self._manager.status.has_unusable_state else None
 
     @property
     def error_message(self) -> str:
@@ -319,6 +351,7 @@ class SwarmNode:
         if error is not None:
             cause = unwrap_group(error)
             self._fatal_error = str(cause) or type(cause).__name__
+            self._has_damaged_identity = isinstance(cause, DamagedState)
             log.error("swarm.failed", error=self._fatal_error, exc_info=_get_exc_info(error))
             if self._has_been_running():
                 self._env.on_failure(self._fatal_error)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
+import msgspec
 import structlog
 from msgspec import Struct
 
@@ -27,18 +28,18 @@ log = structlog.get_logger(__name__)
 _BACKOFF = Backoff(initial_s=0.1, max_s=10.0)
 # The back-off starts over after a manager has run for this long.
 _BACKOFF_RESET_S = 10.0
-_REMOVED_MESSAGE = (
-    "this node's manager was removed from the cluster; to start a new one, demote the node and "
-    "promote it again (docker node demote, docker node promote), or leave the swarm (docker swarm "
-    "leave --force) and join again"
-)
+_REMOVED_MESSAGE = "this node's manager was removed from the cluster"
 
 
 class SupervisorStatus(Struct, frozen=True):
-    """The manager's phase. `error` is its last exit reason, until a restart succeeds."""
+    """The manager's phase. `error` is its last exit reason, until a restart succeeds.
+
+    has_unusable_state:  its state is damaged, or the cluster has removed it, so no restart helps.
+    """
 
     phase: ManagerPhase = ManagerPhase.ABSENT
     error: str = ""
+    has_unusable_state: bool = False
 
 
 class _ManagerRemoved(Exception):
@@ -80,21 +81,21 @@ class Supervisor:
         try:
             await self._run(arguments, first_ready)
         except _ManagerRemoved:
-            self._set_status(ManagerPhase.ABSENT, _REMOVED_MESSAGE)
+            self._set_status(SupervisorStatus(error=_REMOVED_MESSAGE, has_unusable_state=True))
             log.error("manager.removed")  # noqa: TRY400 - a traceback would add nothing
             self._on_removed()
             await asyncio.Event().wait()
         finally:
-            self._set_status(ManagerPhase.ABSENT, "")
+            self._set_status(SupervisorStatus())
 
     async def _run(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> None:
         failures = 0
         while True:
-            self._set_status(ManagerPhase.STARTING, self.status.error)
+            self._set_phase(ManagerPhase.STARTING)
             started_s = self._clock.now_s()
-            was_ready, error = await self._run_once(arguments, first_ready)
+            was_ready, failure = await self._run_once(arguments, first_ready)
             if first_ready is not None and first_ready.done() and first_ready.exception():
                 return
             if was_ready:
@@ -105,28 +106,28 @@ class Supervisor:
                     failures = 0
             failures += 1
             wait_s = _BACKOFF.delay_s(failures, self._random())
-            log.warning("manager.ended", error=error, again_in_s=round(wait_s, 1))
-            self._set_status(ManagerPhase.STARTING, error)
+            log.warning("manager.ended", error=failure.error, again_in_s=round(wait_s, 1))
+            self._set_status(failure)
             await self._clock.sleep(wait_s)
 
     def on_unlocked(self) -> None:
         """Record that a locked manager received its key."""
         if self.status.phase is ManagerPhase.LOCKED:
-            self._set_status(ManagerPhase.SERVING, "")
+            self._set_status(SupervisorStatus(ManagerPhase.SERVING))
 
     async def _run_once(
         self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
-    ) -> tuple[bool, str]:
-        """Run one manager until it exits; return whether it became ready, and its exit reason."""
+    ) -> tuple[bool, SupervisorStatus]:
+        """Run one manager until it exits; return whether it became ready, and the next status."""
         child: ManagerProcess | None = None
         try:
             child = await self._launcher.launch(arguments)
             ready = await child.wait_ready()
             log.info("manager.ready", node_id=ready.node_id, locked=ready.locked)
             if ready.locked:  # It has not read its state yet, so keep the last error.
-                self._set_status(ManagerPhase.LOCKED, self.status.error)
+                self._set_phase(ManagerPhase.LOCKED)
             else:
-                self._set_status(ManagerPhase.SERVING, "")
+                self._set_status(SupervisorStatus(ManagerPhase.SERVING))
             if first_ready is not None and not first_ready.done():
                 first_ready.set_result(ready)
             if ready.locked:
@@ -135,7 +136,7 @@ class Supervisor:
         except ManagerFailed as error:
             if first_ready is not None and not first_ready.done():
                 first_ready.set_exception(error)
-            return False, error.message
+            return False, SupervisorStatus(ManagerPhase.STARTING, error.message, error.is_damaged)
         finally:
             if child is not None:
                 await child.stop()
@@ -145,19 +146,22 @@ class Supervisor:
             if not failure:
                 self.on_unlocked()
             elif self.status.phase is ManagerPhase.LOCKED:
-                self._set_status(ManagerPhase.LOCKED, failure)
+                self._set_status(SupervisorStatus(ManagerPhase.LOCKED, failure))
 
-    def _set_status(self, phase: ManagerPhase, error: str) -> None:
-        status = SupervisorStatus(phase, error)
+    def _set_phase(self, phase: ManagerPhase) -> None:
+        self._set_status(msgspec.structs.replace(self.status, phase=phase))
+
+    def _set_status(self, status: SupervisorStatus) -> None:
         if status != self.status:
             self.status = status
             self._on_change()
 
 
-def _describe_exit(manager_exit: ManagerExit) -> str:
+def _describe_exit(manager_exit: ManagerExit) -> SupervisorStatus:
     """Return why the manager exited. Errors: _ManagerRemoved if it must not be restarted."""
     if manager_exit.code == EXIT_CODE_REMOVED:
         raise _ManagerRemoved
-    if manager_exit.reason:
-        return f"the manager ended: {manager_exit.reason}"
-    return f"the manager ended with {manager_exit.code}"
+    cause = f": {manager_exit.reason}" if manager_exit.reason else f" with {manager_exit.code}"
+    return SupervisorStatus(
+        ManagerPhase.STARTING, f"the manager ended{cause}", manager_exit.is_damaged
+    )

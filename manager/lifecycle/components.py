@@ -60,8 +60,7 @@ class RemovedFromCluster(Conflict):
 
     def __init__(self) -> None:
         super().__init__(
-            "this manager was removed from the cluster: it cannot return with its present "
-            "state; demote its node and promote it again, or let the node leave the swarm and join"
+            "this manager was removed from the cluster: it cannot return with its present state"
         )
 
 

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.remedies import MAX_REMEDY_LENGTH, append_remedy
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
 from skep.process.printable import sanitize_line
@@ -30,14 +31,16 @@ class FindingSubject(Struct, frozen=True):
     node_id: str = ""
     stack: str = ""
 
-    def report(self, level: FindingLevel, reason: str, message: str, command: str) -> Finding:
-        """Return a finding, with its message truncated to one short line."""
+    def report(
+        self, level: FindingLevel, reason: str, message: str, command: str, remedy: str = ""
+    ) -> Finding:
+        """Return a finding, with its message truncated to one short line, and the whole remedy."""
         return Finding(
             Level=level,
             Reason=reason,
             Kind=self.kind,
             Name=self.name,
-            Message=sanitize_line(message),
+            Message=append_remedy(sanitize_line(message), sanitize_line(remedy, MAX_REMEDY_LENGTH)),
             Command=command,
             Stack=self.stack,
             NodeID=self.node_id,

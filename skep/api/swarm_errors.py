@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from skep.api.cluster_errors import InvalidSpec, rpc_text
-from skep.api.errors import Conflict, InvalidArgument, Unauthenticated, Unavailable
+from skep.api.errors import Conflict, Internal, InvalidArgument, Unauthenticated, Unavailable
 
 
 class NotInSwarm(Unavailable):
@@ -91,6 +91,10 @@ class InvalidUnlockKey(Unauthenticated):
 
     def __init__(self) -> None:
         super().__init__("swarm could not be unlocked: invalid key provided")
+
+
+class DamagedState(Internal):
+    """A node's or a manager's files are unusable. Nothing was changed; the daemon adds a remedy."""
 
 
 class CertificatesExpired(Unavailable):

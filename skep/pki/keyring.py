@@ -21,8 +21,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from msgspec import Struct
 
-from skep.api.errors import Internal
-from skep.api.swarm_errors import InvalidUnlockKey
+from skep.api.swarm_errors import DamagedState, InvalidUnlockKey
 
 KEY_FILE = "keys.json"
 UNLOCK_FILE = "unlock.json"  # the unlock key, encrypted for automatic unlocking
@@ -32,14 +31,11 @@ _NODE_KEY_NUMBER = 0
 _VERSION = 1
 
 
-class DamagedKeys(Internal):
+class DamagedKeys(DamagedState):
     """keys.json is corrupt, so the manager's data cannot be decrypted."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(
-            f"{path} is damaged: without it this manager's data cannot be decrypted. Restore it "
-            "from a backup, or leave the swarm (--force) and join again"
-        )
+        super().__init__(f"{path} is damaged: without it this manager's data cannot be decrypted")
 
 
 class WrappedKey(Struct, frozen=True):

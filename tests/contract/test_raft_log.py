@@ -29,6 +29,7 @@ from manager.raft.storage.sqlite_storage import (
     create_log,
     open_log,
 )
+from skep.api.errors import Internal
 from tests.fakes.cipher import OneKeyCipher
 from tests.sim.cluster.disk import Disk, SimulatedLogFiles
 
@@ -194,7 +195,7 @@ async def test_chunks_of_an_unfinished_snapshot_are_gone_after_a_restart(log_fil
 
 
 async def test_create_refuses_existing_log(path: Path) -> None:
-    with pytest.raises(LogDamaged, match=f"{path} exists already"):
+    with pytest.raises(Internal, match=f"{path} exists already"):
         await create_log(path, OneKeyCipher(), 7)
 
 
@@ -211,7 +212,7 @@ async def test_interrupted_creation_is_repeated(tmp_path: Path) -> None:
 async def test_missing_file_is_refused_and_not_created(path: Path) -> None:
     os.unlink(path)
 
-    with pytest.raises(LogDamaged, match=rf"{path} is missing.*join again"):
+    with pytest.raises(LogDamaged, match=rf"{path} is missing.*Nothing was changed"):
         await open_log(path, OneKeyCipher())
 
     assert path.name not in os.listdir(path.parent)
@@ -219,7 +220,7 @@ async def test_missing_file_is_refused_and_not_created(path: Path) -> None:
 
 async def test_two_processes_cannot_share_a_log(path: Path) -> None:
     async with open_storage(path):
-        with pytest.raises(LogDamaged, match="in use by another process"):
+        with pytest.raises(Internal, match="in use by another process"):
             await open_log(path, OneKeyCipher())
 
 
@@ -231,7 +232,7 @@ async def test_wrong_key_is_reported(path: Path) -> None:
 async def test_newer_schema_is_refused(path: Path) -> None:
     execute_sql(path, "UPDATE schema SET version = 99")
 
-    with pytest.raises(LogDamaged, match="newer release: it has version 99"):
+    with pytest.raises(Internal, match="newer release: it has version 99"):
         await open_log(path, OneKeyCipher())
 
 

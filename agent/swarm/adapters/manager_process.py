@@ -36,6 +36,7 @@ class _StatusLine(msgspec.Struct):
     node_id: str = ""
     error: str = ""
     code: int = 500  # the HTTP status with which the error is reported to API clients
+    is_damaged: bool = False
 
 
 class SubprocessLauncher:
@@ -114,7 +115,7 @@ class _ManagerSubprocess:
     def __init__(self, process: Process, *, has_auto_unlock: bool) -> None:
         self._process = process
         self._has_auto_unlock = has_auto_unlock
-        self._exit_reason = ""
+        self._last_failure = _StatusLine()
 
     async def start(self, init: bytes) -> None:
         """Send `init` on stdin and close it. The manager opens no files or sockets until EOF."""
@@ -132,6 +133,7 @@ class _ManagerSubprocess:
         raise ManagerFailed(
             status.error or f"the manager ended with {exit_code}: see its log for the reason",
             status.code,
+            is_damaged=status.is_damaged,
         )
 
     async def follow_auto_unlock(self) -> AsyncIterator[str]:
@@ -140,7 +142,7 @@ class _ManagerSubprocess:
         while is_locked:
             status = await self._read_status()
             if not status.ready:
-                self._exit_reason = status.error
+                self._last_failure = status
                 return
             is_locked = status.locked
             yield status.error
@@ -153,7 +155,8 @@ class _ManagerSubprocess:
                 status = await self._read_status()
         except (TimeoutError, ManagerFailed):
             status = _StatusLine()
-        return ManagerExit(exit_code, status.error or self._exit_reason)
+        failure = status if status.error else self._last_failure
+        return ManagerExit(exit_code, failure.error, failure.is_damaged)
 
     async def _read_status(self) -> _StatusLine:
         """Return the next status line, or an empty status if the manager exited silently."""

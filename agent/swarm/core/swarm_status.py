@@ -7,6 +7,7 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from skep.api.errors import SkepError
+from skep.api.remedies import NodeFault
 from skep.api.swarm_errors import (
     CertificatesExpired,
     ManagerNotReady,
@@ -32,6 +33,7 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
 
     `role` is the role in the node's certificate, or None without a certificate. `has_session` means
     that the node has registered with the managers, and `is_expired` that its certificate expired.
+    `fault` is set if `error` needs an operator.
     """
 
     in_swarm: bool = False
@@ -40,6 +42,7 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
     has_session: bool = False
     is_expired: bool = False
     error: str = ""
+    fault: NodeFault | None = None
 
     @property
     def is_manager(self) -> bool:

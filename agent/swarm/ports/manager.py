@@ -45,8 +45,9 @@ class ManagerReady(Struct, frozen=True):
 class ManagerFailed(SkepError):
     """The manager exited before it was ready; the message comes from the manager."""
 
-    def __init__(self, message: str, http: int = 500) -> None:
+    def __init__(self, message: str, http: int = 500, *, is_damaged: bool = False) -> None:
         super().__init__(message)
+        self.is_damaged = is_damaged
         self.http = http  # type: ignore[misc] # the manager reports the status per instance
 
 
@@ -55,6 +56,7 @@ class ManagerExit(Struct, frozen=True):
 
     code: int
     reason: str = ""
+    is_damaged: bool = False
 
 
 class ManagerProcess(Protocol):

@@ -114,7 +114,7 @@ def check_node_problems(
             subjects, message = [FindingSubject("cluster")], f"{join_names(names)}: {message}"
         for subject in subjects:
             command = format_doctor_command(subject.name or min(names))
-            finding = subject.report(level, problem.reason, message, command)
+            finding = subject.report(level, problem.reason, message, command, problem.remedy)
             yield replace(finding, IsUnknown=problem.reason == "check-failed")
 
 
@@ -165,7 +165,9 @@ def _attribute_clock_offset(
 
 def _redact_problems(report: HealthReport) -> list[NodeProblem]:
     redacted = (
-        replace(p, message=f"it has a problem ({p.reason}): ask the cluster's administrator")
+        replace(
+            p, message=f"it has a problem ({p.reason}): ask the cluster's administrator", remedy=""
+        )
         for p in report.problems
     )
     return [*dict.fromkeys(redacted)]

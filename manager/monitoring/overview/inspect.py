@@ -89,7 +89,9 @@ async def _observe(
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         partition_message=partition_message,
         voters=[
-            Voter(name, m.IsReachable, m.Address, m.NodeID) for name, m in members if m.IsVoter
+            Voter(name, m.IsReachable, m.Address, m.NodeID, m.CommitIndex)
+            for name, m in members
+            if m.IsVoter
         ],
         unreachable_learners={
             name: m.Address for name, m in members if not m.IsVoter and not m.IsReachable

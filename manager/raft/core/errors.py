@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from skep.api.errors import Conflict, Internal, InvalidArgument, Unavailable
+from skep.api.errors import Conflict, InvalidArgument, Unavailable
+from skep.api.swarm_errors import DamagedState
 
 
 class ProposalDropped(Unavailable):
@@ -36,14 +37,11 @@ class MessageRefused(InvalidArgument):
     """The message is malformed or misrouted; the state has not changed."""
 
 
-class LogCorrupt(Internal):
+class LogCorrupt(DamagedState):
     """The stored state is inconsistent. It is never repaired by truncating the log."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(
-            f"the raft log contradicts itself: {reason}; restore this manager's data from a "
-            "backup, or remove it and let the manager join again"
-        )
+        super().__init__(f"the raft log contradicts itself: {reason}")
 
 
 class EntriesCompacted(LookupError):

@@ -10,6 +10,7 @@ from typing import Protocol
 from manager.raft.core.messages import Entry, EntryId, HardState, SnapshotMeta
 from manager.raft.storage.cipher import Cipher
 from skep.api.errors import Internal, Unavailable
+from skep.api.swarm_errors import DamagedState
 
 
 class LogFailed(Internal):
@@ -26,7 +27,7 @@ class DiskHung(Unavailable):
         )
 
 
-class LogDamaged(Internal):
+class LogDamaged(DamagedState):
     """The log file is damaged. Nothing in it was changed or repaired."""
 
 

@@ -22,6 +22,7 @@ from manager.raft.storage.database import WRITE_PRAGMAS, RaftFile
 from manager.raft.storage.interface import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, METADATA, MIGRATIONS, SNAPSHOT, STATE
+from skep.api.errors import Internal
 from skep.process.atomic_files import fsync_paths
 from skep.process.sqlite import (
     SCHEMA,
@@ -37,10 +38,10 @@ from skep.process.sqlite import (
 def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
     """Create an empty log for a member, replacing any partially created log.
 
-    Errors:  LogDamaged if a log already exists, LogFailed if the file cannot be written.
+    Errors:  Internal if a log already exists, LogFailed if the file cannot be written.
     """
     if has_database(path):
-        raise LogDamaged(f"the raft log {path} exists already: it is not overwritten")
+        raise Internal(f"the raft log {path} exists already: it is not overwritten")
     try:
         for leftover in (path, *_sidecar_paths(path)):
             leftover.unlink(missing_ok=True)
@@ -196,11 +197,11 @@ def _translate_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except MarkLocked as error:
-        raise LogDamaged(f"the raft log {path} is in use by another process") from error
+        raise Internal(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
         raise _build_damage_error(path, f"has a damaged companion {_mark_path(path)}") from error
     except NewerSchema as error:
-        raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
+        raise Internal(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
         raise LogDamaged(
             f"the raft log {path} was encrypted with a key that this manager does not have: "
@@ -217,11 +218,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
 
 
 def _build_damage_error(path: Path, reason: str) -> LogDamaged:
-    return LogDamaged(
-        f"the raft log {path} {reason}. Nothing was changed. Restore the file with its -wal and "
-        "its -mark; or, if other managers are alive, remove this one from the swarm there, "
-        f"delete {path.parent} and let the node join again"
-    )
+    return LogDamaged(f"the raft log {path} {reason}. Nothing was changed")
 
 
 def _mark_path(path: Path) -> Path:

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.remedies import MAX_REMEDY_LENGTH
 from skep.process.printable import sanitize_line
 
 MAX_REPORT_BYTES: Final = 256 * 1024
@@ -68,11 +69,13 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 
     reason:  a stable, machine-readable code, such as "disk-full".
     message: the problem and its remedy. It omits volatile numbers, so the report stays stable.
+    remedy:  the text of `describe_remedy`, which stays whole if the message is shortened.
     """
 
     reason: str
     message: str
     is_error: bool = True
+    remedy: str = ""
 
 
 class TaskFault(StrEnum):
@@ -153,6 +156,7 @@ def _sanitize_problem(problem: NodeProblem) -> NodeProblem:
         problem,
         reason=problem.reason if _REASON.fullmatch(problem.reason) else "node-problem",
         message=sanitize_line(problem.message, _MAX_MESSAGE_LENGTH),
+        remedy=sanitize_line(problem.remedy, MAX_REMEDY_LENGTH),
     )
 
 

@@ -16,6 +16,7 @@ from manager.startup.options import ManagerOptions, parse_init_config
 from manager.state.directory import StateDirectory
 from manager.wiring import open_manager
 from skep.api.errors import SkepError
+from skep.api.swarm_errors import DamagedState
 from skep.process.manager_exit import EXIT_CODE_REMOVED
 from skep.process.notifier import Notifier
 from skep.process.tasks import unwrap_group
@@ -55,7 +56,9 @@ class SimulatedManager:
     async def wait_ready(self) -> ManagerReady:
         await self._changed.wait_for(lambda: self.app is not None or not self.process.is_alive)
         if self.app is None:
-            raise ManagerFailed(self._exit.reason or "the manager was killed")
+            raise ManagerFailed(
+                self._exit.reason or "the manager was killed", is_damaged=self._exit.is_damaged
+            )
         return ManagerReady(self.components.node_id, locked=False)
 
     async def follow_auto_unlock(self) -> AsyncIterator[str]:
@@ -85,7 +88,7 @@ class SimulatedManager:
             if not isinstance(cause, SkepError):
                 self.process.call_exception_handler({"message": "crashed", "exception": error})
             code = EXIT_CODE_REMOVED if isinstance(cause, RemovedFromCluster) else 1
-            self._exit = ManagerExit(code, str(cause))
+            self._exit = ManagerExit(code, str(cause), isinstance(cause, DamagedState))
         self._machine.exit_process(self.process, self._exit.reason if self._exit.code == 1 else "")
 
     async def _run(self, arguments: ManagerArguments) -> None:

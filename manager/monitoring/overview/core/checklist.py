@@ -126,7 +126,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "the audit log", partial(check_audit_log, observed.audit_problems)
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
-    yield "nodes", partial(check_nodes, view)
+    yield "nodes", partial(check_nodes, view, has_leader=observed.has_leader)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)

@@ -15,6 +15,7 @@ from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.node_facts import collect_node_facts, get_node_ref
 from manager.state.queries.node_status import (
     has_disk_fault,
     is_disconnected,
@@ -29,6 +30,7 @@ from skep.api.raft_timing import (
     ROUND_TRIPS_PER_TIMEOUT,
     clamp_ticks,
 )
+from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeState
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
@@ -55,6 +57,7 @@ class Voter(Struct, frozen=True):
     is_reachable: bool
     address: str = ""
     node_id: str = ""
+    commit_index: int = 0
 
 
 def check_quorum(
@@ -76,12 +79,18 @@ def check_quorum(
     if partition_message:
         yield _CLUSTER.report(Level.ERROR, "leader-unreachable", partition_message, command)
     elif not has_leader or reachable < quorum:
-        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command)
+        remedy = _advise_on_lost_quorum(voters) if 0 < reachable < quorum else ""
+        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command, remedy)
     elif unreachable and reachable == quorum:
         message = f"one more failure loses the quorum: {summary}"
         yield subject.report(Level.ERROR, "quorum-at-risk", message, command)
     elif unreachable:
         yield subject.report(Level.WARNING, "manager-unreachable", summary, command)
+
+
+def _advise_on_lost_quorum(voters: Sequence[Voter]) -> str:
+    newest = max((voter for voter in voters if voter.is_reachable), key=lambda v: v.commit_index)
+    return describe_remedy(NodeFault.NO_QUORUM, NodeFacts(ref=newest.name, is_only_manager=False))
 
 
 def advise_on_quorum(view: View, voters: Sequence[Voter]) -> list[StatusAdvice]:
@@ -121,29 +130,35 @@ def check_members(view: View, member_ids: Collection[str], now_ns: int) -> Itera
             and node.status.State == NodeState.READY
             and now_ns - node.meta.updated_ns >= _JOIN_TIME_NS
         ):
-            name = node.display_name
-            message = "it has the role of a manager, but no vote: demote it, and promote it again"
-            yield FindingSubject("node", name, node.id).report(
-                Level.WARNING, "manager-missing", message, f"docker node demote {shlex.quote(name)}"
+            facts = collect_node_facts(view, node, has_quorum=True)
+            yield FindingSubject("node", node.display_name, node.id).report(
+                Level.WARNING,
+                "manager-missing",
+                "it has the role of a manager, but no vote",
+                f"docker node demote {shlex.quote(facts.ref)}",
+                describe_remedy(NodeFault.MANAGER_STATE, facts),
             )
 
 
-def check_nodes(view: View) -> Iterator[Finding]:
+def check_nodes(view: View, *, has_leader: bool) -> Iterator[Finding]:
     """Report nodes that are down or unschedulable, and drains in progress."""
     for node in view.nodes.scan():
         takes_no_tasks = is_paused(node) or has_disk_fault(node)
         if node.drain is None and is_up(node) and not takes_no_tasks and not is_disconnected(node):
             continue
         subject = FindingSubject("node", node.display_name, node.id)
-        is_unique = view.nodes.count(name=subject.name) == 1
-        ref = shlex.quote(subject.name) if is_unique else node.id
+        ref = shlex.quote(get_node_ref(view, node))
         if not is_up(node):
             is_drained = node.spec.Availability == NodeAvailability.DRAIN
             message = "drained and down" if is_drained else "down"
             message += f": {node.status.Message}" if node.status.Message else ""
             message += f"; {_STILL_SERVING_HINT}" if node.is_serving else ""
             level = Level.WARNING if is_drained else Level.ERROR
-            yield subject.report(level, "node-down", message, f"docker node ps {ref}")
+            # Without a leader, no command works; a drained or serving node is probably not lost.
+            may_be_lost = has_leader and not is_drained and not node.is_serving
+            facts = collect_node_facts(view, node, has_quorum=has_leader)
+            remedy = describe_remedy(NodeFault.DOWN, facts) if may_be_lost else ""
+            yield subject.report(level, "node-down", message, f"docker node ps {ref}", remedy)
         elif is_disconnected(node):
             details = "node-disconnected", node.status.Message, f"docker node ps {ref}"
             if is_unreachable(node):

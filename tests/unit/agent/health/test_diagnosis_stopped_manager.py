@@ -15,6 +15,6 @@ from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
     ],
 )
 def test_only_a_manager_that_has_failed_is_an_error(phase, error, is_reported):
-    problems = describe_stopped_manager(SwarmStatus(in_swarm=True, manager=phase, error=error))
+    problems = describe_stopped_manager(SwarmStatus(in_swarm=True, manager=phase, error=error), "")
 
     assert [p.is_error and p.message.endswith(error) for p in problems] == [True] * is_reported

@@ -261,7 +261,8 @@ async def test_removed_node_reports_error_state() -> None:
     async with harness.running(ResumeSwarm()) as node:
         await step_until(lambda: get_local_node_state(node.status) == "error")
 
-        assert "if it was removed from the swarm" in node.status.error
+        assert "the managers refuse this node" in node.status.error
+    assert "`docker swarm join-token worker`" in node.remedy
 
 
 async def test_manager_addresses_are_saved() -> None:
