@@ -158,6 +158,10 @@ protos: environment ## generate the protobuf message classes
 sim: environment ## a whole cluster under seeded faults; SEEDS=1000 FIRST=1 ARGS=--help
 	$(BIN)/python -m tests.sim.cluster --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1) $(ARGS)
 
+.PHONY: mutants
+mutants: environment ## show which test or seed catches each of 40 small bugs; DRAW=1 ARGS=--help
+	$(BIN)/python -m tests.sim.mutants --draw $(or $(DRAW),1) $(ARGS)
+
 sim-raft: environment ## consensus alone under seeded faults; SEEDS=1000 FIRST=1
 	$(BIN)/python -m tests.sim --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1)
 

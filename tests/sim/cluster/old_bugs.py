@@ -105,24 +105,61 @@ OLD_BUGS = {
         "not volume.name.startswith(step.Stack)",
     ),
     "expiry-of-shared-volume": OldBug("manager/previews/remover.py", "name not in shared", "True"),
+    # The rest are the chosen bugs of `make mutants`.
+    "leaked-memory": OldBug(
+        "manager/scheduler/core/resources.py",
+        "self.memory_bytes += reservation.memory_bytes",
+        "pass",
+    ),
+    "ignored-session": OldBug(
+        "manager/dispatcher/failure_detector.py",
+        "node if is_connected else update(node)",
+        "update(node)",
+    ),
+    "ignored-failure": OldBug(
+        "manager/rollouts/core/machine.py",
+        "failure := counts.limit.failure or counts.failure",
+        "failure := rollout.state is not RolloutState.PAUSED"
+        " and (counts.limit.failure or counts.failure)",
+    ),
+    "one-sided-guard": OldBug(
+        "skep/api/writers.py", "guards_database = any(", "guards_database = all("
+    ),
+    "kept-secret": OldBug(
+        "manager/dispatcher/core/assign.py",
+        "*dropped]",
+        "*(key for key in dropped if key[0] is not AssignedSecret)]",
+    ),
+    "sequence-gap": OldBug(
+        "manager/state/core/apply.py", "!= state.sequence + 1", "< state.sequence + 1"
+    ),
+    "newer-duplicate": OldBug(
+        "manager/orchestrator/core/duplicates.py", "task.meta.created_ns)", "-task.meta.created_ns)"
+    ),
 }
 
 
-def put_back(bug: OldBug) -> None:
-    """Change the bug's module when it is imported."""
-    path = ROOT / bug.path
+def put_back(*bugs: OldBug) -> None:
+    """Change the bugs' modules when they are imported."""
+    sources: dict[str, str] = {}
+    for bug in bugs:
+        module = bug.path.removesuffix(".py").replace("/", ".")
+        source = sources.get(module) or (ROOT / bug.path).read_text()
+        assert source.count(bug.fixed) == 1, f"{bug} does not match exactly once"
+        assert module not in sys.modules, f"{module} is already imported"
+        sources[module] = source.replace(bug.fixed, bug.broken)
 
     class Loader(importlib.machinery.SourceFileLoader):
-        def get_code(self, _name):
-            return self.source_to_code(path.read_text().replace(bug.fixed, bug.broken), path)
+        def get_code(self, name):
+            return self.source_to_code(sources[name], self.path)
 
     class Finder:
         @staticmethod
         def find_spec(name, package_path, _target=None):
-            if name != bug.path.removesuffix(".py").replace("/", "."):
+            if name not in sources:
                 return None
             spec = importlib.machinery.PathFinder.find_spec(name, package_path)
-            spec.loader = Loader(name, str(path))
+            spec.loader = Loader(name, spec.origin)
             return spec
 
     sys.meta_path.insert(0, Finder)

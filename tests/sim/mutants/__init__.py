@@ -1,0 +1,1 @@
+"""Measure the tests by the small bugs that they catch: `make mutants`."""
