@@ -20,6 +20,7 @@ from tests.sim.cluster.schedule import (
     DURATION_S,
     Schedule,
     run_blog_episode,
+    run_canary_episode,
     run_data_episode,
     run_forum_episode,
     run_group_episode,
@@ -50,6 +51,8 @@ async def _run_scenario(options: argparse.Namespace, world: World) -> None:
         await run_forum_episode(world)
     elif options.blog:
         await run_blog_episode(world)
+    elif options.canary:
+        await run_canary_episode(world, options.fault)
     elif options.groups:
         await run_group_episode(world, options.fault)
     else:
@@ -83,6 +86,7 @@ def _parse_options() -> argparse.Namespace:
     add("--jobs", type=int, default=os.cpu_count(), help="number of processes")
     add("--fault", action="append", default=[], choices=FAULTS, help="overlap only these faults")
     add("--blog", action="store_true", help="run only overlapping deploys and rotations")
+    add("--canary", action="store_true", help="run only a canary that waits during a fault")
     add("--data", action="store_true", help="run only backups, restores and second writers")
     add("--forum", action="store_true", help="run only a database with clients that need it")
     add("--groups", action="store_true", help="run only the planned stops of a replication group")

@@ -21,6 +21,7 @@ from tests.sim.cluster.world import World, wait_until
 
 _LISTEN = "0.0.0.0:2377"
 _CLIENT_TIMEOUT_S = 60.0
+_REPETITIONS = 120
 
 
 class ApiError(Exception):
@@ -29,6 +30,11 @@ class ApiError(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(f"{status} {message}")
         self.status = status
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether the request has certainly had no effect."""
+        return 400 <= self.status < 500
 
 
 async def run_in(process: Process, coroutine: Coroutine) -> Any:
@@ -119,6 +125,17 @@ class Cluster:
         if response.status >= 400:
             raise ApiError(response.status, response.body.decode())
         return msgspec.json.decode(response.body) if response.body else None
+
+    async def repeat(self, method: str, target: str, body: object = None) -> Any:
+        """Send a request until a manager carries it out, or refuses it. Errors: ApiError."""
+        for _ in range(_REPETITIONS):
+            try:
+                return await self.request(method, target, body)
+            except ApiError as error:
+                if error.is_refusal:
+                    raise
+            await asyncio.sleep(1)
+        return await self.request(method, target, body)
 
     async def read_overview(self, via: Machine | None = None) -> Overview:
         """Return the findings of `skep status`."""

@@ -10,12 +10,15 @@ from contextlib import aclosing, suppress
 from skep.api.types.overview import FindingLevel
 from skep.api.types.stacks import DeployState
 from tests.sim.cluster.cluster import ApiError, Cluster
+from tests.sim.cluster.held_files import iter_leftover_files
 from tests.sim.cluster.oracle import Rule
+from tests.sim.cluster.reservations import RESERVER_IMAGE
 from tests.sim.cluster.shop import CACHE, DATABASE, EXPORTER, PORT, WEB, Shop
-from tests.sim.cluster.world import Violation
+from tests.sim.cluster.world import Violation, wait_until
 
 _TIMEOUT_S = 600.0
 _OPERATOR_DELAY_S = 45.0
+_CLEAN_UP_S = 30.0
 NEEDS_OPERATOR = ("update-paused",)
 _LEADER_LOOP = "schedule"
 _FIRST_PAUSE_S, _PAUSE_GROWTH = 2.0, 1.15
@@ -31,6 +34,12 @@ async def wait_converged(cluster: Cluster, shop: Shop) -> None:
             await _deploy_if_asked(cluster, shop)
         await asyncio.sleep(pause_s)
         waited_s, pause_s = waited_s + pause_s, pause_s * _PAUSE_GROWTH
+
+    def list_leftovers() -> list[str]:
+        return [details for machine in cluster.machines for details in iter_leftover_files(machine)]
+
+    if not await wait_until(lambda: not list_leftovers(), _CLEAN_UP_S):
+        raise Violation(Rule.OWN_FILES_ONLY, "; ".join(list_leftovers()))
     cluster.world.trace.add("oracle", "converged")
 
 
@@ -69,7 +78,7 @@ async def _iter_differences(cluster: Cluster, shop: Shop) -> AsyncIterator[str]:
     overview = await cluster.read_overview(leader)
     for difference in (
         *_compare_nodes(cluster, nodes),
-        *_compare_containers(cluster, nodes, image, web["Mode"]["Replicated"]["Replicas"]),
+        *_compare_containers(cluster, shop, nodes, image, web["Mode"]["Replicated"]["Replicas"]),
         *_compare_web_tasks(cluster, shop),  # again, since time has passed
     ):
         yield difference
@@ -94,7 +103,7 @@ def _compare_nodes(cluster: Cluster, nodes: list[dict]) -> Iterator[str]:
 
 
 def _compare_containers(
-    cluster: Cluster, nodes: list[dict], image: str, replicas: int
+    cluster: Cluster, shop: Shop, nodes: list[dict], image: str, replicas: int
 ) -> Iterator[str]:
     active = [node for node in nodes if node["Spec"]["Availability"] == "active"]
     expected = {
@@ -102,7 +111,7 @@ def _compare_containers(
         (DATABASE, "db:1"): 1,
         (CACHE, "cache:1"): 1,
         (EXPORTER, "exporter:1"): len(active),
-    }
+    } | {(name, RESERVER_IMAGE): count for name, count in shop.batches.items()}
     actual = Counter(
         (container.service, container.image) for _, container in cluster.list_running()
     )

@@ -110,7 +110,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         executor=machine.engine,
         probes=SimulatedProbes(machine.engine),
         replication=ReplicationEnv(partial(machine.groups.run_probe, machine), context.clock),
-        run_script=partial(machine.groups.set_password, machine),
+        run_script=partial(machine.groups.run_script, machine),
         files=machine.task_files,
         credential_files=machine.credential_files,
         sockets=FakeTaskSockets(),
@@ -122,7 +122,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         networks=context.get(OverlaySync),
         get_compatibility_level=lambda: machine.level,
     )
-    worker = context.add(TaskWorker(env))
+    worker = machine.task_worker = context.add(TaskWorker(env))
     context.add(worker.log_publisher)
     tasks.add_health_sources(
         context.get(HealthMonitor), worker, machine.engine.writers, lambda: machine.level

@@ -88,6 +88,7 @@ class Forum:
         if not has_stopped or len(moved) < self._replicas:
             self._oracle.report(Rule.CLIENTS_LEAVE_FIRST, f"these clients have left: {moved}")
         await cluster.update_node(home, Availability="active")
+        self._oracle.end_drain(home)
 
     async def _rotate(self) -> None:
         """Rotate the password, perhaps to a value with which no client can start."""

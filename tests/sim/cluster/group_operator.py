@@ -122,6 +122,7 @@ class GroupOperator:
                     await asyncio.sleep(random.choice((0, 3, 25)))
             for machine in machines:
                 await _repeat(self._cluster.update_node, machine, Availability="active")
+                self._oracle.end_drain(machine)
             await self.wait(self.is_whole)
         await _repeat(self.update, build_group(NAME, "member:100"))
         await self.wait_for_image("member:100")

@@ -9,6 +9,7 @@ from random import Random
 from types import SimpleNamespace
 
 from agent.swarm.ports.manager import ManagerArguments
+from agent.tasks.worker import TaskWorker
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.node_health import BrokenPath, PathFault
 from tests.fakes.credential_files import FakeCredentialFiles
@@ -59,6 +60,7 @@ class Machine:
         self.on_container_change: Callable[[Machine, Container], None] = lambda *_: None
         self.on_failure: Callable[[Machine, str], None] = lambda *_: None
         self.wireguard = FakeWireGuardDevice()
+        self.task_worker: TaskWorker | None = None
         self.daemon: SimulatedDaemon | None = None
         self.manager: SimulatedManager | None = None
         self._world = world

@@ -9,11 +9,14 @@ from enum import StrEnum
 
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.engine import Container
+from tests.sim.cluster.held_files import iter_foreign_files
 from tests.sim.cluster.machine import Machine
+from tests.sim.cluster.reservations import compute_free
 from tests.sim.cluster.shop import CACHE, DATA, DATABASE, MIGRATION, PORT, WEB
 
 # A leader notices a lost node within three heartbeats of 5 s, and their jitter.
 _NOTICE_S = 20.0
+_RECONNECT_S = 30.0  # within this time after the last fault, each node has a session again
 
 
 class Rule(StrEnum):
@@ -48,6 +51,12 @@ class Rule(StrEnum):
     CONTAINERS_STAY = "a short fault of the control plane stops no container"
     CUT_KEEPS_TASKS = "a cut of up to 10 s stops no task, and starts only stateless tasks"
     STAND_INS_RUN = "a lost node's stateless tasks run elsewhere before the node is down"
+    NO_OVERCOMMIT = "the containers of a machine reserve no more than it has"
+    FITTING_TASK_RUNS = "a task runs if a node has room for it"
+    OWN_FILES_ONLY = "a node holds only the secrets and configs of its own tasks"
+    FAILED_CANARY_ENDS = "a failed canary loses its traffic and is never promoted, also at a gate"
+    CANARY_WAITS = "a sound canary waits at its gate, and is released once it is promoted"
+    LEFT_DATA_IS_NAMED = "status names data that was left behind, and no other"
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
     DISK_IS_NAMED = "within 15 s, a node with a dead or hung disk is named, and gets no tasks"
     LEADER_WRITES = "within 15 s, a leader with a dead or hung disk is replaced"
@@ -62,7 +71,7 @@ _TEMPORARY_RULES = frozenset({Rule.NO_LOST_REQUEST, Rule.CONTAINERS_STAY})
 class Oracle:
     """Watches the containers, and ends the run when one of `rules` is broken.
 
-    drained:  the machines that the user has ever tried to drain.
+    drained:  the machines that may be drained now; `end_drain` takes one off the list.
     on_start, on_stop:  by service, a further check of each container that starts, or is stopped.
     permitted_writers:  by volume, how many containers of each service may write together.
     separate_writers:  the services whose volume on another node is their own, as their plan warned.
@@ -75,6 +84,8 @@ class Oracle:
         self.on_start: dict[str, Callable[[Machine, Container], None]] = {}
         self.on_stop: dict[str, Callable[[Container], None]] = {}
         self._cluster = cluster
+        self._drained_containers: set[Container] = set()
+        self._drain_ends_s: dict[Machine, float] = {}
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
         self._last_writers: dict[str, tuple[Machine, Container]] = {}
@@ -96,20 +107,38 @@ class Oracle:
         if rule in self._rules and rule not in self._suspended:
             self._cluster.world.fail(rule, details)
 
+    def end_drain(self, machine: Machine) -> None:
+        """Note that a node is active again. It may still hear of stops that the drain has begun."""
+        if machine in self.drained:
+            self.drained[:] = [other for other in self.drained if other is not machine]
+            self._drained_containers.update(machine.engine.containers.values())
+            self._drain_ends_s[machine] = self._cluster.world.scheduler.now_s + _RECONNECT_S
+
+    def _is_drained(self, machine: Machine, container: Container) -> bool:
+        return machine in self.drained or (
+            container in self._drained_containers
+            and self._cluster.world.scheduler.now_s < self._drain_ends_s[machine]
+        )
+
     def _on_failure(self, machine: Machine, failure: str) -> None:
         if machine.disk.last_fault_s < self._cluster.world.scheduler.now_s - _NOTICE_S:
             self.report(Rule.PROCESSES_STAY, f"a process of {machine} has exited: {failure}")
 
     def _on_container_change(self, machine: Machine, container: Container) -> None:
         service, running = container.service, self._cluster.list_running(container.service)
+        for details in iter_foreign_files(machine):
+            self.report(Rule.OWN_FILES_ONLY, details)
         if not container.is_running:
             self.report(Rule.CONTAINERS_STAY, f"{container} has ended")
             self._check_not_a_target(container)
             if container.was_stopped and service in self.on_stop:
                 self.on_stop[service](container)
-            if service == DATABASE and container.was_stopped and machine not in self.drained:
+            is_expected = not container.was_stopped or self._is_drained(machine, container)
+            if service == DATABASE and not is_expected:
                 self.report(Rule.DATABASE_STAYS, f"{container} was stopped")
             return
+        if min(compute_free(machine).values()) < 0:
+            self.report(Rule.NO_OVERCOMMIT, f"{machine} runs {machine.engine.list_running()}")
         if len(running) > 1 and service in (DATABASE, MIGRATION):
             rule = Rule.ONE_WRITER if service == DATABASE else Rule.ONE_MIGRATION
             self.report(rule, f"these containers run: {running}")
@@ -136,14 +165,15 @@ class Oracle:
                 container.service == CACHE
                 and last_writer.is_running
                 and self._only_restarts(last_machine)
+                and not self._is_drained(last_machine, last_writer)
             ):
                 self.report(Rule.RESTART_KEEPS_DATA, details)
         self._last_writers[volume] = machine, container
 
     def _only_restarts(self, machine: Machine) -> bool:
-        """Return whether a machine's daemon restarts, and no drain or outage moves its tasks."""
+        """Return whether a machine's daemon restarts, and no outage moves its tasks."""
         is_reachable = machine.outage_end_s < machine.restart_began_s - _NOTICE_S
-        return machine.is_restarting and is_reachable and machine not in self.drained
+        return machine.is_restarting and is_reachable
 
     def _check_not_a_target(self, container: Container) -> None:
         if container.service == WEB:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from agent.replication.core.answers import NoAnswer, ProbeAnswer
+from engine.containers.core.health import NO_EXIT_CODE
 from skep.api.labels.table.replication import MemberProbe
 from skep.api.recipes.recipe import TRY_AGAIN
 
@@ -139,10 +140,17 @@ class SimulatedGroups(dict[str, SimulatedGroup]):
         self[container.service].machines[container] = machine
         return self[container.service].answer(container, probe)
 
-    async def set_password(self, machine: Machine, name: str, _script: str) -> tuple[int, str]:
-        """Act as PostgreSQL's recipe: a primary sets its password, and a standby only checks it."""
+    async def run_script(self, machine: Machine, name: str, script: str) -> tuple[int, str]:
+        """Act as a recipe's scripts. A simulated server runs with all its declared settings."""
         member = machine.engine.containers.get(name)
-        if member is None or member.service not in self:
+        if member is None or not member.is_running:
+            return NO_EXIT_CODE, ""
+        is_settings_check = "\noptions=" in script
+        return (0, "") if is_settings_check else self._set_password(member)
+
+    def _set_password(self, member: Container) -> tuple[int, str]:
+        """Act as PostgreSQL's recipe: a primary sets its password, and a standby only checks it."""
+        if member.service not in self:
             return 0, ""
         group, password = self[member.service], member.variables.get("POSTGRES_PASSWORD", "")
         if member is group.last_primary:

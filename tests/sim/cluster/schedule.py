@@ -8,6 +8,8 @@ from contextlib import suppress
 
 from skep.process.tasks import wait_first
 from tests.sim.cluster.blog import Blog
+from tests.sim.cluster.capacity import check_capacity
+from tests.sim.cluster.catalog import Catalog
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import wait_converged
 from tests.sim.cluster.disk import DiskState
@@ -74,6 +76,13 @@ async def run_forum_episode(world: World) -> None:
     await Forum(cluster, Oracle(cluster)).run_episode()
 
 
+async def run_canary_episode(world: World, faults: Sequence[str] = ()) -> None:
+    """Run only the episode of `catalog.py`, on a smaller cluster."""
+    cluster = await Cluster(world, workers=1).start({"Raft": _SLOW_RAFT})
+    catalog = Catalog(cluster, Oracle(cluster))
+    await catalog.run_episode(faults or [*FAULTS], crashes=world.seed % 2 == 1)
+
+
 async def run_blog_episode(world: World) -> None:
     """Run only the episode of `blog.py`, on a smaller cluster."""
     cluster = await Cluster(world, managers=1, workers=1).start({"Raft": _SLOW_RAFT})
@@ -110,8 +119,14 @@ class Schedule:
         pace = {} if self._random.random() < _DEFAULT_RAFT_SHARE else _SLOW_RAFT
         await self._cluster.start({"Raft": pace | self._random.choice(({}, _SHORT_LOG))})
         await self._shop.install()
+        await self._shop.start_batches()
         await self._wait_converged()
         await wait_first(self._run_episodes(), watch_status(self._cluster, self._oracle))
+        await check_capacity(self._cluster, self._oracle)
+        await self._shop.remove_batches()
+        if self._cluster.world.seed % 3 == 0:
+            await self._release_canary()
+        await self._wait_converged()
         # It comes last, because a recovery leaves findings that only the user can end.
         if self._cluster.world.seed % 2 == 0:
             self._trace.add("schedule", "backups, restores and recoveries")
@@ -149,6 +164,12 @@ class Schedule:
         while loop.time() < end_s:
             await self._random.choices(episodes, weights=(1, 1, 1, 6))[0]()
             await asyncio.sleep(self._rest_s)
+
+    async def _release_canary(self) -> None:
+        crashes = self._random.random() < 0.7
+        self._trace.add("schedule", "a canary", f"crashes: {crashes}")
+        catalog = Catalog(self._cluster, self._oracle)
+        await catalog.run_episode(self._faults or [*FAULTS], crashes=crashes)
 
     async def _change_without_faults(self) -> None:
         self._trace.add("schedule", "a change without faults")
@@ -200,12 +221,14 @@ class Schedule:
             self._may_have_second_service = False
             await remove_second_service(self._cluster)
         while self._drained:
-            await self._repeat_until_done(self._drained.pop(), Availability="active")
+            await self._repeat_until_done(machine := self._drained.pop(), Availability="active")
+            self._oracle.end_drain(machine)
         await check_recovery(
             self._cluster, self._oracle, has_broken_release=self._has_broken_release
         )
         self._has_broken_release = False
         await self._wait_converged()
+        self._oracle.separate_writers.discard(STAGING)  # its last container has ended
 
     async def _strike(self, kind: str, duration_s: float) -> None:
         """Strike a machine; prefer the leader, and the nodes of the database and the migration."""
@@ -248,9 +271,17 @@ class Schedule:
                     self._oracle.separate_writers.add(STAGING)
 
     async def _drain(self) -> None:
-        self._drained.append(machine := self._random.choice(self._cluster.machines))
-        self._oracle.drained.append(machine)
-        await self._cluster.update_node(machine, Availability="drain")
+        machine = self._random.choice(self._cluster.machines)
+        node = await self._cluster.request("GET", f"/nodes/{machine.name}")
+        self._drained.append(machine)
+        self._oracle.drained.append(machine)  # a request without an answer may take effect
+        target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
+        try:
+            await self._cluster.request("POST", target, node["Spec"] | {"Availability": "drain"})
+        except ApiError as error:
+            if error.is_refusal:
+                self._oracle.drained.remove(machine)
+            raise
 
     async def _change_role(self) -> None:
         machine = self._random.choice(self._cluster.machines)

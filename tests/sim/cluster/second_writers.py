@@ -11,6 +11,7 @@ from tests.sim.cluster.cluster import ApiError, Cluster, run_in
 from tests.sim.cluster.shop import DATA, DATABASE
 
 STAGING = "staging_db"
+_STAGING_STACK = "staging"
 _REMOVAL_ATTEMPTS = 60
 
 
@@ -47,7 +48,8 @@ async def create_second_service(cluster: Cluster, volume: str = DATA) -> None:
     # The scheduler does not hold back a service that is exempt from homes, so the node must.
     if cluster.world.random.random() < 0.5:
         spec["Labels"]["skep.stateful"] = "false"
-    home = next(machine for machine in cluster.machines if volume in machine.engine.volumes)
+    copies = {m: m.engine.volumes[volume] for m in cluster.machines if volume in m.engine.volumes}
+    home = next(machine for machine, copy in copies.items() if copy.owner != _STAGING_STACK)
     spec["TaskTemplate"]["Placement"] = {"Constraints": [f"node.hostname=={home.name}"]}
     await cluster.request("POST", "/services/create", spec)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -13,7 +14,7 @@ from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import NEEDS_OPERATOR
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.oracle import Oracle, Rule
-from tests.sim.cluster.shop import CACHE, DATABASE, PORT, WEB
+from tests.sim.cluster.shop import BATCHES, CACHE, DATABASE, PORT, WEB
 
 LATE_EVENT = "still in status"
 _NOTICE_S = 10.0
@@ -22,10 +23,8 @@ _CRASH_LOOP_S = STABLE_NS / 1e9
 _INTERVAL_S = 1.0
 _BROKEN_DISKS = (DiskState.FULL, DiskState.DEAD, DiskState.HUNG)
 # These warnings record a past event, and stay by design for minutes or until the user acts.
-_RECORDS = (
-    *("loop-failed", "deploy-rolled-back", "update-rolled-back", "restarts", "crash-loop"),
-    "data-left-behind",
-)
+_RECORDS = ("loop-failed", "deploy-rolled-back", "update-rolled-back", "restarts", "crash-loop")
+_LEFT_DATA = "data-left-behind"
 
 
 async def watch_status(cluster: Cluster, oracle: Oracle) -> None:
@@ -36,7 +35,7 @@ async def watch_status(cluster: Cluster, oracle: Oracle) -> None:
         with suppress(ApiError):
             overview = await cluster.read_overview()
             harm = next(_iter_harms(cluster), "")
-            if harm and since_s == broken_since_s and all(map(_is_record, overview.Problems)):
+            if harm and since_s == broken_since_s and not any(map(_may_explain, overview.Problems)):
                 oracle.report(Rule.STATUS_IS_TRUE, f"{harm}; broken since {since_s:.1f}")
 
     async with asyncio.TaskGroup() as group:
@@ -66,15 +65,40 @@ async def check_recovery(
         except ApiError as error:
             oracle.report(Rule.STATUS_RECOVERS, f"status fails: {error}")
             return
+        _check_left_data(cluster, oracle, [p for p in problems if p.Reason == _LEFT_DATA])
         problems = [p for p in problems if not (has_broken_release and p.Name in (WEB, "shop"))]
         for problem in problems:
             cluster.world.trace.add("oracle", LATE_EVENT, f"{problem.Level} {problem.Reason}")
-        problems = [p for p in problems if not (_is_record(p) or p.Reason in NEEDS_OPERATOR)]
+        lasting = (*NEEDS_OPERATOR, _LEFT_DATA)
+        problems = [p for p in problems if not (_is_record(p) or p.Reason in lasting)]
         if {problem.Reason for problem in problems} != {"crash-loop"}:
             break
     for problem in problems:
         details = f"{problem.Level} {problem.Reason} {problem.Name}: {problem.Message}"
         oracle.report(Rule.STATUS_RECOVERS, details)
+
+
+def _check_left_data(cluster: Cluster, oracle: Oracle, findings: list[Finding]) -> None:
+    """Require a finding exactly if the cache runs away from a copy of its volume, and names it."""
+    hosts = [machine for machine, _ in cluster.list_running(CACHE)]
+    left = {m.name for m in cluster.machines if CACHE in m.engine.volumes and m not in hosts}
+    named = [
+        (finding.Name, {m.name for m in cluster.machines if m.name in _list_left_nodes(finding)})
+        for finding in findings
+    ]
+    # While the cache restarts, status need not report it.
+    if named != ([(CACHE, left)] if left else []) and (hosts or named):
+        details = f"the cache runs on {hosts} and has left {left}, but status says {findings}"
+        oracle.report(Rule.LEFT_DATA_IS_NAMED, details)
+
+
+def _list_left_nodes(finding: Finding) -> list[str]:
+    return re.findall(r"\w+", finding.Message.partition(" stays on ")[2])
+
+
+def _may_explain(finding: Finding) -> bool:
+    """Return whether a finding can be about the application's present harm."""
+    return not (_is_record(finding) or finding.Reason == _LEFT_DATA or finding.Name in BATCHES)
 
 
 def _is_record(finding: Finding) -> bool:

@@ -79,6 +79,9 @@ def test_broken_expiry_breaks_a_rule(variant, rule):
         ("silent-lockout", "--forum", Rule.LOCKOUT_IS_NAMED),
         ("orphaned-backup", "--forum", Rule.BACKUP_ENDS_WITH_DEPLOY),
         ("postdated-backup", "--data", Rule.LAST_BACKUP),
+        ("ignored-failure", "--canary", Rule.FAILED_CANARY_ENDS),
+        ("kept-secret", "--duration=150", Rule.OWN_FILES_ONLY),
+        ("leaked-memory", "--duration=150", Rule.FITTING_TASK_RUNS),
     ],
 )
 def test_old_bug_breaks_a_rule(bug, episode, rule):

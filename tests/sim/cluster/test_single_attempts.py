@@ -151,7 +151,7 @@ async def test_short_power_cut_fails_the_deploy_before_its_deadline(cluster):
 @simulated(managers=1, workers=1)
 async def test_second_first_deploy_waits_for_the_migration_of_the_removed_service(cluster):
     shop, _ = Shop(cluster), Oracle(cluster, {Rule.ONE_MIGRATION})
-    await cluster.request("POST", "/secrets/create", {"Name": "api_key", "Data": b"0"})
+    await shop.create_files()
     await set_availability(cluster, "pause", ["w1"])
     await shop.deploy(migration_s=500)
     assert await wait_until(lambda: cluster.list_running(DATABASE), 30)

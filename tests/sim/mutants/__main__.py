@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
 from tests.sim.cluster.old_bugs import ROOT
@@ -28,21 +28,24 @@ _FOLDERS = (
 _SEEDS_AT_ONCE = 10
 _FAILURES_AT_ONCE = 20
 
+_sound_checks: set[str] = set()
 report = partial(print, flush=True)
 
 
-@cache
-def _fails_anyway(check: str) -> bool:
-    if has_failed := bool(list_failures([check], [])):
-        report(f"{check} fails without a bug, and does not count")
-    return has_failed
+def _list_real_failures(checks: list[str], mutants: list[Mutant], limit: int = 1) -> list[str]:
+    """Return the checks that the mutants break. It ends the run if one fails without them."""
+    failures = list_failures(checks, [mutant.bug for mutant in mutants], limit) if checks else []
+    if unproven := [*dict.fromkeys(check for check in failures if check not in _sound_checks)]:
+        if broken := list_failures(unproven, []):
+            sys.exit(f"{broken[0]} fails without a bug")
+        _sound_checks.update(unproven)
+    return failures
 
 
 def _is_caught(mutant: Mutant, checks: list[str]) -> bool:
-    failures = list_failures(checks, [mutant.bug]) if checks else []
-    if is_caught := bool(failures) and not _fails_anyway(failures[0]):
+    if failures := _list_real_failures([*dict.fromkeys(checks)], [mutant]):
         report(f"caught: {mutant.name}\n    by {failures[0]}")
-    return is_caught
+    return bool(failures)
 
 
 def _list_folder_tests(source: Path) -> list[str]:
@@ -56,11 +59,12 @@ def _list_folder_tests(source: Path) -> list[str]:
 
 def _try_together(mutants: list[Mutant], checks: list[str], limit: int) -> list[Mutant]:
     """Return the mutants that survive the checks."""
-    while mutants and (failures := list_failures(checks, [m.bug for m in mutants], limit)):
+    while mutants and (failures := _list_real_failures(checks, mutants, limit)):
         survivors = [mutant for mutant in mutants if not _is_caught(mutant, failures)]
         if survivors == mutants:
             report(f"no single bug explains the failure of {failures}")
-            break
+        if survivors == mutants or len(failures) < limit:  # a run below the limit was complete
+            return survivors
         mutants = survivors
     return mutants
 

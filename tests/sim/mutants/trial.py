@@ -38,7 +38,7 @@ def list_failures(checks: Sequence[str], bugs: Sequence[OldBug], limit: int = 1)
             timeout=_TIMEOUT_S,
             check=False,
         )
-        failures = [*dict.fromkeys(output.read().splitlines())]
+        failures = output.read().splitlines()
     if result.returncode and not failures:
         raise RuntimeError(f"{checks} have no result:\n{result.stdout}{result.stderr}")
     return failures
