@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import subprocess
+import asyncio
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
-from agent.own_program import build_command
+from agent.backup_check import check_backup
 from skep.api.errors import InvalidArgument
 from skep.client.command import Command
 from skep.client.commands.cluster.backup_key import add_key_file_flag, read_or_prompt_key
@@ -20,18 +18,10 @@ from skep.client.output.terminal import print_lines
 
 def verify_backup(file: Path, key: str) -> None:
     """Verify the backup in a child process. Errors: InvalidArgument with the reason."""
-    result = subprocess.run(
-        build_command("manager.check_backup", [str(file)]),
-        input=key.encode(),
-        capture_output=True,
-        check=False,
-    )
     try:
-        summary = msgspec.json.decode(result.stdout, type=dict[str, Any])
-    except msgspec.MsgspecError as error:
-        raise InvalidArgument(f"{file}: cannot be checked: {result.stderr.decode()}") from error
-    if "error" in summary:
-        raise InvalidArgument(f"{file}: {summary['error']}")
+        summary = asyncio.run(check_backup(str(file), key, dict[str, Any]))
+    except InvalidArgument as error:
+        raise InvalidArgument(f"{file}: {error.message}") from error
     object_counts = ", ".join(
         f"{count} {name}" for name, count in summary.items() if name != "cluster"
     )

@@ -40,6 +40,7 @@ _CONSUMER_BY_DIRECTORY: Final = {
     "volumes": Consumer.VOLUMES,
     "build": Consumer.BUILD_CACHE,
     "swarm": Consumer.SWARM,
+    "swarm-backups": Consumer.SWARM,
     "audit": Consumer.AUDIT,
 }
 

@@ -61,7 +61,7 @@ def _describe_remedy(network: NetworkRecord) -> str:
         return 'set "bip" in daemon.json to another subnet, stop its containers, restart the daemon'
     if network.name == GWBRIDGE:
         return (
-            f"let the node leave the swarm, run `docker network rm {GWBRIDGE}` there, and join "
-            "again"
+            f"drain the node, remove the network ingress, run `docker network rm {GWBRIDGE}` "
+            "there, and create ingress again"
         )
     return "remove that network, and create it again without --subnet"

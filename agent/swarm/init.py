@@ -1,21 +1,20 @@
-"""Create a swarm (`docker swarm init`), recover from a lost quorum, or restore a backup."""
+"""Create a swarm (`docker swarm init`), also from a backup, or recover from a lost quorum."""
 
 from __future__ import annotations
 
 import asyncio
 
 import msgspec
-from msgspec import Struct
 
 from agent.host.core.addresses import choose_addresses
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
-from agent.swarm.core.address_change import find_sources
+from agent.swarm.core.address_change import find_sources, list_lost_addresses
 from agent.swarm.core.node_state import SavedNodeState, initial_state
 from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode
-from skep.api.errors import InvalidArgument, Unavailable
+from skep.api.errors import Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
@@ -24,6 +23,7 @@ from skep.process.tasks import run_to_completion, wait_first
 
 # The timeout for the first session is at least this many times the manager's startup time.
 _SLOWDOWN_FACTOR = 3
+_DEFAULT_FLAGS = frozenset({"", "0.0.0.0:2377"})  # as the docker command sends them
 _STILL_STARTING = "the manager is still starting; this machine may be too slow or too busy"
 
 
@@ -74,8 +74,13 @@ async def init(
         current_node = env.membership.node
         if current_node is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
-        host_interfaces = await env.host_interfaces()
         flags = request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
+        if current_node is not None and set(flags) <= _DEFAULT_FLAGS:
+            # The workers know these addresses, which the machine might not choose by itself.
+            old, present = current_node.state, await env.list_addresses()
+            if old.local in present and not list_lost_addresses(old, present):
+                return await _force_new_cluster(env, current_node, old)
+        host_interfaces = await env.host_interfaces()
         addresses = choose_addresses(host_interfaces, *flags)
         state = initial_state(addresses, sources=find_sources(host_interfaces, addresses, *flags))
         if current_node is not None:
@@ -92,14 +97,6 @@ async def init(
         timeout_s = env.recovery_timeout_s if backup else env.manager_timeout_s
         mode = CreateSwarm(msgspec.json.encode(init_input))
         return await _create_swarm(env, state, mode, timeout_s)
-
-
-async def check_init(env: SwarmEnv, request: SwarmInitRequest) -> None:
-    """Fail now, before long preparations, if an init would. Errors: AlreadyInSwarm, BadAddress."""
-    if env.membership.node is not None:
-        raise AlreadyInSwarm
-    flags = request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
-    choose_addresses(await env.host_interfaces(), *flags)
 
 
 async def _create_swarm(
@@ -171,28 +168,3 @@ async def _restart_node(env: SwarmEnv, state: SavedNodeState, mode: ResumeSwarm)
     env.membership.replace_node(node)
     node.start(mode)
     return node
-
-
-class RestoreRequest(Struct, frozen=True, kw_only=True):
-    """The body of POST /cluster/restore: a local backup file, its key, and the node's addresses."""
-
-    Path: str = ""
-    Key: str = ""
-    AdvertiseAddr: str = ""
-    ListenAddr: str = ""
-    DataPathAddr: str = ""
-
-
-async def restore(env: SwarmEnv, request: RestoreRequest) -> str:
-    """Restore a swarm, wait until its only manager is ready, and return the node's id.
-
-    Errors:  AlreadyInSwarm; ManagerFailed for an invalid backup. A failure leaves no state behind.
-    """
-    if not request.Path.startswith("/"):
-        raise InvalidArgument("the backup's path must be absolute")
-    init_request = SwarmInitRequest(
-        AdvertiseAddr=request.AdvertiseAddr,
-        ListenAddr=request.ListenAddr,
-        DataPathAddr=request.DataPathAddr,
-    )
-    return await init(env, init_request, backup=request.Path, backup_key=request.Key)

@@ -14,6 +14,7 @@ from agent.swarm.ports.manager import ManagerRequest, fetch
 from skep.api.errors import Internal, SkepError
 from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
+from skep.api.types.swarm import DEMOTED_HEADER
 from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
@@ -27,6 +28,8 @@ _DEMOTION_TIMEOUT_S = 5.0
 async def leave(env: SwarmEnv, *, force: bool) -> None:
     """Leave the swarm; return once the node and manager have stopped and their state is deleted.
 
+    A manager keeps a copy of its state, unless the other managers confirm that they have it.
+
     Errors:  NotInSwarm. Without `force`: CannotLeaveWhileLocked, or the manager's error response.
     """
     async with env.membership.lock:
@@ -34,6 +37,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         if node is None:
             if not env.membership.error:
                 raise NotInSwarm
+            await env.file.back_up()
             await env.remove_tasks("")
             await env.file.clear()
             env.membership.error = ""
@@ -41,10 +45,11 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         await node.wait_for_status()
         if not force:
             await _check_may_leave(env, node)
-        else:
-            await _request_removal(env, node)
+        is_handed_over = force and await _request_removal(env, node)
         node_id = node.node_id
         await node.stop()
+        if not is_handed_over:
+            await env.file.back_up()
         # Remove the tasks first: after a crash, the node is then still a member and can retry.
         if node_id:
             await env.remove_tasks(node_id)
@@ -98,16 +103,18 @@ async def _ask_manager(env: SwarmEnv) -> None:
         raise ManagerErrorResponse(response.status, response.body)
 
 
-async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:
-    """Ask the other managers to remove this manager from Raft. A failure is only logged."""
+async def _request_removal(env: SwarmEnv, node: SwarmNode) -> bool:
+    """Ask the other managers to remove this manager from Raft; return whether they did."""
     status = node.status
     if not status.is_manager or status.manager is not ManagerPhase.SERVING:
-        return
+        return False
     try:
         async with asyncio.timeout(_REMOVAL_TIMEOUT_S):
-            await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=1"))
+            response = await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=1"))
     except (SkepError, TimeoutError) as error:
         log.warning("swarm.left_without_farewell", reason=str(error))
+        return False
+    return DEMOTED_HEADER in response.headers
 
 
 class ManagerErrorResponse(SkepError):

@@ -176,12 +176,21 @@ class SwarmNode:
         return SwarmStatus(
             in_swarm=True,
             role=self._env.certificates.role,
-            manager=self._manager.status.phase,
+            manager=ManagerPhase.LOCKED if self.has_locked_key else self._manager.status.phase,
             has_session=self._has_session,
             is_expired=self._env.certificates.is_expired,
             error=self._manager.status.error or self._membership_error or self._fatal_error,
             fault=self._find_fault(),
         )
+
+    @property
+    def has_locked_key(self) -> bool:
+        """Whether only the operator can unlock the node's key, since its manager cannot start.
+
+        Without the key, the node would never learn of the demotion that replaces that manager.
+        """
+        has_key = self._env.certificates.credentials is not None
+        return self._manager.status.has_unusable_state and not has_key
 
     @property
     def is_only_manager(self) -> bool:

@@ -8,9 +8,10 @@ import structlog
 from starlette.requests import Request
 
 from agent.swarm.env import SwarmEnv
-from agent.swarm.init import RestoreRequest, init, restore
+from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import leave
+from agent.swarm.restore import RestoreRequest, restore
 from agent.swarm.unlock import unlock
 from skep.api.http.bodies import EmptyResponse, JsonResponse, body
 from skep.api.http.openapi import describe

@@ -30,6 +30,9 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
         if node is None:
             raise NotManager
         await node.wait_for_status()
+        if node.has_locked_key:
+            await node.certificates.unlock(request.UnlockKey)
+            return
         if node.status.manager is not ManagerPhase.LOCKED:
             raise get_manager_unavailable_error(node.status) or SwarmNotLocked()
         body = msgspec.json.encode(request)

@@ -33,8 +33,8 @@ _POLL_INTERVAL_S = 0.05
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
 
 
-async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
-    """Prepare this manager to leave. With `force`, first try to demote it to a worker.
+async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> bool:
+    """Prepare this manager to leave. With `force`, try to demote it; return whether that worked.
 
     A manager that simply stopped would still count towards the quorum. If the demotion is rejected
     or takes longer than `DEMOTION_TIMEOUT_S`, the manager leaves anyway.
@@ -49,8 +49,10 @@ async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
                 # A removed member receives no more Raft messages, so it must poll.
                 while _is_member(env.node_id, await env.members.list_from_leader()):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_S)
+                return True
     except (SkepError, TimeoutError) as error:
         log.warning("leave.without_farewell", reason=str(error))
+    return False
 
 
 def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:

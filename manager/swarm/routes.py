@@ -24,11 +24,11 @@ from manager.swarm.leave import leave
 from manager.swarm.status import get_cluster_status
 from manager.swarm.update import RotationFlags, set_level, update_swarm
 from skep.api.compatibility import Compatibility, limit_level_for_client
-from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
+from skep.api.http.bodies import BufferedResponse, EmptyResponse, JsonResponse, StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.swarm_errors import SwarmNotLocked
 from skep.api.types.cluster_status import ClusterStatus
-from skep.api.types.swarm import SwarmSpec
+from skep.api.types.swarm import DEMOTED_HEADER, SwarmSpec
 from skep.process.tasks import run_to_completion
 
 Env = Annotated[CaEnv, Depends(get_cluster_env)]
@@ -75,10 +75,10 @@ async def get_unlock_key(env: Env) -> Response:
 
 
 @router.post("/swarm/leave")
-async def post_leave(env: Env, call_api: LocalApi, query: Query) -> EmptyResponse:
+async def post_leave(env: Env, call_api: LocalApi, query: Query) -> BufferedResponse:
     """Prepare this manager to leave the swarm; respond with 503 unless `force` is set."""
-    await leave(env, call_api, force=query.boolean("force"))
-    return EmptyResponse(200)
+    is_demoted = await leave(env, call_api, force=query.boolean("force"))
+    return BufferedResponse(200, [DEMOTED_HEADER] if is_demoted else [], b"")
 
 
 @router.get("/info")

@@ -12,7 +12,7 @@ from typing import Final, assert_never
 
 from msgspec import Struct
 
-MAX_REMEDY_LENGTH: Final = 700
+MAX_REMEDY_LENGTH: Final = 800
 """No remedy is longer, so a report can shorten its cause and keep its remedy whole."""
 
 
@@ -97,14 +97,20 @@ def _describe_removal(node: NodeFacts) -> str:
     )
     return (
         "Bring it back if you can. If it is lost for good, keep it off, and run "
-        f"{recovery if node.has_homes else ''}`skep node rm --force {ref}`"
+        f"{recovery if node.has_homes else ''}{_list_removal_commands(node)}"
     )
+
+
+def _list_removal_commands(node: NodeFacts) -> str:
+    ref = shlex.quote(node.ref)
+    demotion = f"`docker node demote {ref}` and " if node.is_manager else ""
+    return f"{demotion}`docker node rm --force {ref}`"
 
 
 def _describe_new_node(node: NodeFacts) -> str:
     return (
-        f"Otherwise it must become a new node. {_name_other_manager(node)}, run `skep node rm "
-        f"--force {shlex.quote(node.ref)}`. {_describe_rejoin(node)}"
+        f"Otherwise it must become a new node. {_name_other_manager(node)}, run "
+        f"{_list_removal_commands(node)}. {_describe_rejoin(node)}"
     )
 
 

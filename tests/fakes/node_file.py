@@ -40,6 +40,11 @@ class FakeNodeFile:
         self.state = None
         self.has_log = False
 
+    async def back_up(self) -> None:
+        """Record a copy of the manager's state."""
+        if self.has_log:
+            self.history.append("back up")
+
     async def clear_manager(self) -> None:
         """Delete the manager's log."""
         self.history.append("clear manager")

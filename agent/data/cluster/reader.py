@@ -11,14 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final, TypeVar
 
-import msgspec
-
+from agent.backup_check import check_backup
 from agent.data.cluster.core.choice import choose_backup, describe_time, list_date_warnings
 from agent.data.cluster.core.snapshots import FILTER, IMAGE_FILE, STATE_FILE, read_snapshots
 from agent.data.cluster.image_archive import ImageArchive
 from agent.data.restic.client import Restic
 from agent.data.sandbox.process import VOLUME_PATH
-from agent.own_program import build_command
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE, hash_repository, parse_repository
 from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound, SkepError, Unavailable
 from skep.api.types.cluster_backups import (
@@ -28,14 +26,12 @@ from skep.api.types.cluster_backups import (
     RestoreEvent,
     StateSummary,
 )
-from skep.process.commands import run_command
 from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
 Report = Callable[[RestoreEvent], None]
 UseImage = Callable[[BackupImage, ImageArchive], Awaitable[None]]
 
-_CHECK_TIMEOUT_S: Final = 600.0
 _RETRIES: Final = 2
 
 
@@ -154,13 +150,9 @@ async def _fetch(
 
 
 async def _summarize(path: str, key: str) -> StateSummary:
-    """Decrypt and decode the state in a child process, which keeps it out of this one's memory."""
-    command = build_command("manager.check_backup", ["--summary", path])
-    result = await run_command(*command, stdin=key.encode(), timeout_s=_CHECK_TIMEOUT_S)
     try:
-        if result.returncode == 0:
-            return msgspec.json.decode(result.stdout, type=StateSummary)
-        error = msgspec.json.decode(result.stdout, type=dict[str, str])["error"]
-    except msgspec.MsgspecError:
-        error = f"cannot check the backup: {result.stderr.decode(errors='replace')[-500:]}"
-    raise InvalidArgument(f"{error} ({CLUSTER_KEY_VARIABLE})" if "key" in error else error)
+        return await check_backup(path, key, StateSummary, "--summary")
+    except InvalidArgument as error:
+        if "key" not in error.message:
+            raise
+        raise InvalidArgument(f"{error.message} ({CLUSTER_KEY_VARIABLE})") from error

@@ -11,7 +11,7 @@ import msgspec
 from starlette.requests import Request
 
 from agent.data.cluster.restore import restore_cluster
-from agent.swarm.init import check_init, init
+from agent.swarm.restore import check_restore, restore_file
 from agent.swarm.routes import Swarm
 from engine.routes.envs import Containers, Images
 from skep.api.errors import Conflict, SkepError, Unavailable
@@ -42,7 +42,7 @@ async def restore_from_repository(
         ListenAddr=restore.ListenAddr,
         DataPathAddr=restore.DataPathAddr,
     )
-    await check_init(env, addresses)
+    await check_restore(env, addresses)
     if env.membership.restore_lock.locked():
         raise Conflict("this node is already restoring a cluster")
     events: asyncio.Queue[RestoreEvent] = asyncio.Queue()  # a few events for each image
@@ -51,7 +51,7 @@ async def restore_from_repository(
         # The restored cluster's policy admits only root at first, and may not know this user.
         if (access := get_access_request(request.scope)) is not None:
             access.is_revocable = False
-        return await init(env, addresses, backup=path, backup_key=key, is_from_repository=True)
+        return await restore_file(env, addresses, path, key, is_from_repository=True)
 
     async def run() -> None:
         try:

@@ -6,12 +6,14 @@ import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 import structlog
 
+from agent.swarm.adapters.state_backups import check_backup, create_backup, restore_backup
 from agent.swarm.core.node_state import VERSION, SavedNodeState
 from skep.api.errors import Conflict, Internal
 from skep.process.atomic_files import fsync_paths, replace_file
@@ -71,6 +73,7 @@ class DiskNodeFile:
 
         Errors:  Conflict if the directory contains files that Skep did not create.
         """
+        await self.back_up()
         await self._run_in_thread("clear", self._clear)
         unknown_files = await self._run_in_thread("read", self._list_unknown_files)
         if unknown_files:
@@ -85,6 +88,21 @@ class DiskNodeFile:
         unknown_files = await self._run_in_thread("read", self._list_unknown_files)
         if unknown_files:
             log.warning("swarm.unknown_files_kept", path=str(self.directory), names=unknown_files)
+
+    async def back_up(self) -> None:
+        """Keep a copy of a stopped node's files, if it has a manager's log."""
+        if await self.has_manager():
+            backup = await self._run_in_thread("back up", partial(create_backup, self.directory))
+            log.warning("swarm.state_kept", restore_with=f"skep cluster restore {backup}/")
+
+    async def check_backup(self, backup: Path) -> None:
+        """Check that a folder is such a copy."""
+        await self._run_in_thread("read", partial(check_backup, backup, self.directory))
+
+    async def restore_backup(self, backup: Path) -> None:
+        """Replace leftover state with a copy's files."""
+        await self.clear_leftovers()
+        await self._run_in_thread("restore", partial(restore_backup, backup, self.directory))
 
     async def clear_manager(self) -> None:
         """Delete the manager's files."""

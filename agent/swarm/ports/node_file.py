@@ -38,6 +38,18 @@ class NodeFile(Protocol):
         """
         ...
 
+    async def back_up(self) -> None:
+        """Keep a copy of a stopped node's files, if it has a manager's log. Errors: Internal."""
+        ...
+
+    async def check_backup(self, backup: Path) -> None:
+        """Check that a folder is such a copy. Errors: InvalidArgument."""
+        ...
+
+    async def restore_backup(self, backup: Path) -> None:
+        """Replace leftover state with a copy's files. Errors: those of `clear_leftovers`."""
+        ...
+
     async def clear_manager(self) -> None:
         """Delete the manager's files, but not the node's. Errors: Internal."""
         ...

@@ -68,6 +68,6 @@ def _describe(nodes: list[Node], rules: str) -> list[str]:
     names = join_escaped_names([node.display_name for node in nodes])
     message = (
         f"{names} {'has' if len(nodes) == 1 else 'have'} no session with the leader, and may still "
-        f"serve with {rules}: reconnect the daemon, or shut the machine down and remove the node"
+        f"serve with {rules}: reconnect the daemon, or shut the machine down"
     )
     return [message] if nodes else []

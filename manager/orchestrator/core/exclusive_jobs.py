@@ -24,11 +24,13 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_facts import collect_node_facts
 from manager.state.queries.node_status import get_node_name, is_down_but_serving, is_up
 from manager.state.queries.stacks import find_latest, keeps_old_behavior
 from manager.state.queries.task_groups import group_tasks, select_tasks
 from skep.api.behavior_changes.v0_5 import EXCLUSIVE_JOBS
 from skep.api.labels.table.services import DEPENDS_ON, Condition, OverlapPolicy
+from skep.api.remedies import NodeFault, describe_remedy
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
@@ -105,11 +107,10 @@ def explain_unknown_outcome(view: View | Transaction, task: Task) -> str:
             f"the outcome of its run is unknown until {name} reconnects: start that node's "
             "daemon, or let it reach the managers"
         )
-    demotion = f"`docker node demote {name}` and " if node.manager is not None else ""
+    remedy = describe_remedy(NodeFault.DOWN, collect_node_facts(view, node, has_quorum=True))
     return (
         f"the outcome of its run is unknown: {name} is down, and the job may still run there. "
-        f"Bring the node back; or switch it off, and use {demotion}`docker node rm {name}`. Then "
-        "check the job's work before you run it again"
+        f"{remedy}. Then check the job's work before you run it again"
     )
 
 

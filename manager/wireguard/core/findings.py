@@ -90,6 +90,6 @@ def _check_down_nodes(members: Members) -> Iterator[Finding]:
     if names := [member.node.display_name for member in late]:
         message = (
             f"WireGuard was switched on without {join_names(names)}: a node that was down sends "
-            "in the clear until it reaches a manager. Bring it back, or shut it off and remove it"
+            "in the clear until it reaches a manager. Bring it back, or keep it off"
         )
         yield _CLUSTER.report(Level.WARNING, "wireguard-missed", message, _COMMAND)

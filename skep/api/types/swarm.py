@@ -9,6 +9,8 @@ from msgspec import UNSET, Struct, UnsetType, field
 from skep.api.types.nodes import TLSInfo
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
 
+DEMOTED_HEADER = (b"skep-demoted", b"1")
+"""In a manager's response to a forced leave: the other managers go on without it."""
 MANAGER_TIMEOUT_MESSAGE = "the manager does not answer"
 """The value of `Swarm.Error` in GET /info while the node's own manager is unresponsive."""
 

@@ -141,10 +141,15 @@ def test_gateway_bridge_that_hides_a_node_is_reported(start_hosts: StartHosts) -
 
     wait_until(lambda: "bridge-hides-nodes" in list_problems(manager), "the finding", TIMEOUT_S)
     old_subnet = get_subnet(first, "docker_gwbridge")
-    first.docker("swarm", "leave")
-    first.docker("network", "rm", "docker_gwbridge")
-    manager.docker("node", "rm", "--force", first.hostname)
-    join(first, manager, "worker")
+    manager.docker("node", "update", "--availability=drain", first.hostname)
+    manager.docker("network", "rm", "ingress", stdin=b"y\n")
+    wait_until(
+        lambda: first.docker("network", "rm", "docker_gwbridge", check=False).returncode == 0,
+        "the bridge to be unused",
+        TIMEOUT_S,
+    )
+    create_network(manager, "ingress", "--ingress")
+    manager.docker("node", "update", "--availability=active", first.hostname)
     serve_on(manager, first)
 
     assert get_subnet(first, "docker_gwbridge") != old_subnet

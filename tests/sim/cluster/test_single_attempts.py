@@ -105,7 +105,7 @@ async def test_lost_node_stops_each_deploy_until_its_return_or_removal(cluster, 
     cut = asyncio.create_task(faults.isolate(cluster, cluster["w1"], 60))
 
     state, reason = await wait_for_result(cluster, shop, 25)
-    assert (state, UNKNOWN in reason, "`docker node rm w1`" in reason) == (
+    assert (state, UNKNOWN in reason, "`docker node rm --force w1`" in reason) == (
         "rolled_back",
         True,
         True,

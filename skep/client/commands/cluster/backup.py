@@ -182,15 +182,20 @@ def _restore_from_file(api: ApiClient, args: argparse.Namespace) -> None:
             f"{api.endpoint} reads the backup from its own disk: copy the file there, and name "
             "its absolute path"
         )
+    path = str(Path(args.file).absolute()) if is_local else args.file.rstrip("/")
+    is_folder = args.file.endswith("/") or (is_local and os.path.isdir(path))
     request = {
-        "Path": str(Path(args.file).absolute()) if is_local else args.file,
-        "Key": read_or_prompt_key(args.key_file),
+        "Path": f"{path}/" if is_folder else path,
+        "Key": "" if is_folder else read_or_prompt_key(args.key_file),
         "AdvertiseAddr": args.advertise_addr,
         "ListenAddr": args.listen_addr,
         "DataPathAddr": args.data_path_addr,
     }
     timeout_s = args.timeout or DEFAULT_TIMEOUT_S
     node_id = api.post("/cluster/restore", str, body=request, timeout_s=timeout_s)
+    if is_folder:
+        print_lines([f"This node ({node_id}) is back in its swarm, as before it left."])
+        return
     advice = (
         "The other managers must leave (docker swarm leave --force) and join again; so must "
         "workers, unless they know this manager's address. This node keeps its labels; "
@@ -215,8 +220,10 @@ BACKUP = Command(
     run=_back_up,
 )
 RESTORE = Command(
-    description="Create a cluster from a backup, on a node that is in no swarm. The node becomes "
-    "the only manager. It reads FILE from its own disk; --key-file is read on this machine.\n\n"
+    description="Create a cluster from a backup, on a node that is in no swarm, or on an only "
+    "manager whose state is damaged. The node becomes the only manager. It reads FILE from its own "
+    "disk; --key-file is read on this machine. To undo a manager's forced leave, name its folder "
+    "in swarm-backups/ of the data root, with a slash at the end.\n\n"
     "With --repository-file, the node reads the state and the images from a restic repository. "
     "Then join new nodes, and restore the volumes with `skep node recover --all`. "
     "Add `--rebuild SERVICE` for each replication group.",

@@ -51,8 +51,8 @@ def test_manager_with_unusable_state_keeps_its_node():
 
 @pytest.mark.parametrize("has_homes", [False, True])
 def test_lost_node_is_recovered_before_its_removal_if_it_has_homes(has_homes):
-    facts = NodeFacts(ref="n 2", is_only_manager=False, has_homes=has_homes)
+    facts = NodeFacts(ref="n 2", is_only_manager=False, is_manager=False, has_homes=has_homes)
 
     commands = list_commands(NodeFault.DOWN, facts)
 
-    assert commands == ["skep node recover 'n 2'"] * has_homes + ["skep node rm --force 'n 2'"]
+    assert commands == ["skep node recover 'n 2'"] * has_homes + ["docker node rm --force 'n 2'"]
