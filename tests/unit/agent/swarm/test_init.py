@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from ipaddress import ip_address
 
 import msgspec
 import pytest
 
 from agent.hooks import Hooks
-from agent.host.core.addresses import NoSystemAddress
+from agent.host.core.addresses import Interface, NoSystemAddress
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import InitTimedOut, init
@@ -195,3 +196,15 @@ async def test_cancelled_init_removes_the_settings_that_it_applied(harness: Swar
     await asyncio.wait({task})
 
     assert (harness.status, harness.removed) == (SwarmStatus(), ["self"])
+
+
+async def test_forced_new_cluster_keeps_the_addresses_that_the_workers_know(
+    harness: SwarmHarness,
+) -> None:
+    harness.interfaces.append(Interface("eth1", (ip_address("192.168.0.9"),)))
+    harness.launcher.outcomes *= 2
+    await init(harness.env, SwarmInitRequest(AdvertiseAddr="eth1"))
+
+    await init(harness.env, SwarmInitRequest(ListenAddr="0.0.0.0:2377", ForceNewCluster=True))
+
+    assert harness.file.state.advertise == "192.168.0.9:2377"

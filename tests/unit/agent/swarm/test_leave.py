@@ -14,7 +14,7 @@ from agent.swarm.leave import ManagerErrorResponse, leave
 from skep.api.errors import Unsupported
 from skep.api.swarm_errors import CutOffManagerLeaves, NotInSwarm
 from skep.api.types.nodes import NodeRole
-from skep.api.types.swarm import SwarmInitRequest
+from skep.api.types.swarm import DEMOTED_HEADER, SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.unit.agent.swarm.harness import JOIN, SwarmHarness
 
@@ -98,3 +98,17 @@ async def test_manager_that_stays_cut_off_needs_force_to_leave(harness: SwarmHar
     with pytest.raises(ManagerErrorResponse, match="may lose the consensus"):
         await leaving
     assert harness.status.manager is ManagerPhase.SERVING
+
+
+@pytest.mark.parametrize(("headers", "keeps_state"), [((), True), ((DEMOTED_HEADER,), False)])
+async def test_manager_keeps_its_state_unless_the_others_have_removed_it(
+    harness: SwarmHarness, headers, keeps_state
+) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.file.has_log = True
+    response = FakeManagerResponse(200, b"", headers=headers)
+    harness.manager.responses[b"POST", b"/swarm/leave?force=1"] = response
+
+    await leave(harness.env, force=True)
+
+    assert (harness.file.history[-2:] == ["back up", "clear"]) == keeps_state
