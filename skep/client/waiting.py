@@ -24,21 +24,26 @@ _MIN_REQUEST_TIMEOUT_S = 5.0
 _MAX_OUTAGE_S = 120.0
 """How long to keep retrying an unresponsive daemon when --timeout is not set."""
 _RECOVERY_TIMEOUT_S = 30.0
+# The managers report an outage for this long after its last failed request.
+_ERROR_MEMORY_S = 15.0
 
 
 class RecoveryPeriod:
     """The time for which an outage must last to fail a command whose change is complete.
 
-    A client may restart after its database's update, and errors are reported after their end.
+    A client may restart after its database's update.
     """
 
     def __init__(self) -> None:
         self._deadline_s: float | None = None
 
     def has_ended(self) -> bool:
-        """Return whether the period is over. The first call begins it."""
+        """Return whether an outage that is still reported has outlasted the period.
+
+        The first call begins it.
+        """
         if self._deadline_s is None:
-            self._deadline_s = time.monotonic() + _RECOVERY_TIMEOUT_S
+            self._deadline_s = time.monotonic() + _RECOVERY_TIMEOUT_S + _ERROR_MEMORY_S
         return time.monotonic() >= self._deadline_s
 
 

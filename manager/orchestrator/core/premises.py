@@ -13,6 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.replication import has_group
+from manager.state.queries.targets import is_target
 from skep.api.types.tasks import TaskState
 
 
@@ -54,7 +55,7 @@ def build_premises(state: View, view: ServiceView, actions: Sequence[Action]) ->
 
 
 def _is_serving(task: Task | None) -> bool:
-    return task is not None and task.desired_state is task.status.State is TaskState.RUNNING
+    return task is not None and is_target(task)
 
 
 def _is_unchanged(planned: Service | None, service: Service | None) -> bool:

@@ -23,6 +23,7 @@ from tests.integration.cluster.swarm import (
 )
 from tests.integration.cluster.test_recovery import parse_unlock_key, unlock
 from tests.manual import shell
+from tests.manual.pages import example
 from tests.support.s3_server import run_s3
 from tests.support.waiting import wait_until
 
@@ -225,7 +226,9 @@ def test_forced_leave_of_the_last_manager_can_be_undone(flags):
         manager.docker("swarm", "leave", "--force")
         first, _ = sorted((manager.root / "data/swarm-backups").iterdir())
 
-        assert "is back in its swarm" in shell.run(manager, f"skep cluster restore {first}")
+        folder = {"/var/lib/skep/swarm-backups/1-20260131T120000Z": str(first)}
+        undo = example("recovery.md", "undo-leave", folder)
+        assert "is back in its swarm" in shell.run(manager, undo)
         if flags:
             assert manager.info()["LocalNodeState"] == "locked"
             assert unlock(manager, parse_unlock_key(output)) == ""

@@ -138,23 +138,23 @@ def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) 
     specs = [*(slot.spec for slot in group.slots), *(service.spec for service in clients)]
     containers = (spec.TaskTemplate.ContainerSpec for spec in specs)
     references = (ref for container in containers if container for ref in container.Secrets)
-    managed_ids = _iter_managed_password_ids(state, volume, group)
+    env_files = (file for s in specs for file in find_env_files(s.TaskTemplate, s.Labels))
+    env_ids = {source.id for source in env_files}
+    managed_ids = _iter_managed_password_ids(state, volume, group, env_ids)
     ids = {ref.SecretID for ref in references}.difference(managed_ids)
     secrets = filter(None, map(state.secrets.get, ids))
     return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})
 
 
 def _iter_managed_password_ids(
-    state: State, volume: RestoredVolume, group: DataGroup
+    state: State, volume: RestoredVolume, group: DataGroup, env_ids: set[str]
 ) -> Iterator[str]:
     """Yield the secrets with a password that a recipe sets. An env file may hold more."""
     for slot in group.slots:
         if source := find_member_secret(slot.spec):  # the primary sets this password itself
             yield source.id
         if is_database_of(slot, volume.name) and list_managed_passwords(slot.spec):
-            template, labels = slot.spec.TaskTemplate, slot.spec.Labels
-            env_ids = {source.id for source in find_env_files(template, labels)}
-            for secret_id in list_password_ids(template, labels) - env_ids:
+            for secret_id in list_password_ids(slot.spec.TaskTemplate, slot.spec.Labels) - env_ids:
                 yield secret_id
                 if secret := state.secrets.get(secret_id):
-                    yield from (copy.id for copy in list_carrying_secrets(state, secret))
+                    yield from {copy.id for copy in list_carrying_secrets(state, secret)} - env_ids

@@ -241,16 +241,19 @@ def test_restore_says_which_client_restarts_in_a_rollout(world) -> None:
 def test_copy_of_a_password_that_the_recipe_sets_gets_no_warning(world) -> None:
     world.back_up("shop_pg")
     secrets = {"root": b"t0psecret", "url": b"mysql://root:t0psecret@db/shop", "key": b"other"}
+    secrets["env"] = b"DB_PASSWORD=t0psecret\nADMIN_PASSWORD=another\n"
     for name, data in secrets.items():
         world.call(create_object(world.env, SECRET, SecretSpec(Name=name, Data=data)))
     rows, labels = volume("shop_pg", "/var/lib/mysql"), {"skep.database": "mariadb"}
     db = app("db", rows, secrets=("root",), labels=labels)
     db = with_container(db, Env=["MARIADB_ROOT_PASSWORD_FILE=/run/secrets/root"])
-    world.run(db, app("web", secrets=("url", "key")))
+    world.run(
+        db, app("web", secrets=("url", "key", "env"), labels={"skep.secrets.env-file": "env"})
+    )
 
     warnings = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
 
-    assert "older than the secret key:" in warnings[-1]
+    assert "older than the secrets env, key:" in warnings[-1]
 
 
 def test_password_that_the_recipe_sets_gets_no_warning(world) -> None:

@@ -13,6 +13,7 @@ from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.state.core.builders import service, state_after, task
 
 S = TaskState
+UNHEALTHY = TaskStatus(State=S.RUNNING, Err="unhealthy container")
 
 
 @pytest.mark.parametrize(
@@ -23,13 +24,13 @@ S = TaskState
         (S.STARTING, S.RUNNING, S.RUNNING, False),
         (S.STARTING, S.RUNNING, S.SHUTDOWN, True),  # an earlier part of the plan has stopped it
         (S.RUNNING, S.RUNNING, S.RUNNING, True),
+        (UNHEALTHY, S.RUNNING, S.RUNNING, False),
     ],
 )
 def test_plan_holds_unless_a_stopped_task_has_begun_to_serve(planned, committed, desired, holds):
     web = service("s1", "web")
-    old = replace(
-        task("t1", web, slot=1), desired_state=S.RUNNING, status=TaskStatus(State=planned)
-    )
+    status = planned if planned is UNHEALTHY else TaskStatus(State=planned)
+    old = replace(task("t1", web, slot=1), node_id="n1", desired_state=S.RUNNING, status=status)
     steps = (lambda tx: tx.services.create(web), lambda tx: tx.tasks.create(old))
     view, results = View(state_after(*steps)), []
     actions = [SetDesiredState("t1", S.SHUTDOWN)]

@@ -206,7 +206,7 @@ def test_next_deploy_does_not_hide_the_outage(project, shop, monkeypatch):
     assert "No task of shop_worker is healthy" in deploy(project, "v2", exit_code=1)
 
 
-@pytest.mark.parametrize(("failing_s", "exit_code"), [(600, 1), (10, 0)])
+@pytest.mark.parametrize(("failing_s", "exit_code"), [(600, 1), (25, 0), (10, 0)])
 def test_rotation_fails_only_if_requests_keep_failing(
     project, shop, monkeypatch, failing_s, exit_code
 ):
