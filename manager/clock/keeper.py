@@ -84,12 +84,16 @@ class TimeKeeper:
         self._saved_epoch_ns = 0
         self._pending_step_ns: int | None = None
 
-    async def restore(self, *, is_new_cluster: bool) -> None:
-        """Continue the time of the previous process. Call it before the log is replayed."""
+    async def restore(self, *, is_new_cluster: bool) -> bool:
+        """Continue the time of the previous process. Call it before the log is replayed.
+
+        Returns whether a process has been part of the cluster since the machine's boot.
+        """
         epoch_ns = await asyncio.to_thread(self._file.read)
         if epoch_ns is not None:
             self._clock.step(epoch_ns - self._clock.epoch_ns)
         self._is_confirmed = self._clock.is_trusted = is_new_cluster or epoch_ns is not None
+        return epoch_ns is not None
 
     async def run(self) -> Never:
         """Copy the leader's time, and save a confirmed time, until cancelled."""

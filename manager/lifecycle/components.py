@@ -105,7 +105,9 @@ class ManagerComponents:
         """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
             is_new_cluster = self.options.init or self.options.force_new_cluster
-            await self.time_keeper.restore(is_new_cluster=is_new_cluster)
+            has_run = await self.time_keeper.restore(is_new_cluster=is_new_cluster)
+            if not (has_run or is_new_cluster or self.bootstrap.log.is_joining):
+                self.consensus.report_boot()
             async with asyncio.TaskGroup() as group:
                 # Start Raft first: it restores the store, which all other components read.
                 tasks = [group.create_task(self.consensus.run())]

@@ -10,6 +10,7 @@ import structlog
 from manager.raft.core.errors import ChangePending, ProposalDropped
 from manager.raft.core.messages import NONE, ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.raft.core.raft import Raft
+from manager.raft.core.stalls import StallDetector
 from manager.raft.core.status import PeerStatus, ProgressState
 from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderTracker
@@ -58,12 +59,17 @@ class MembershipManager:
         self._clock = clock
         self._settings = settings
         self._conf_change_lock = asyncio.Lock()
+        self._stalls = StallDetector()
         self._elected_s = 0.0
         self._transfer_end_s = float("-inf")
 
     def on_elected(self) -> None:
         """Record the election time: until peers respond, their reachability is unknown."""
         self._elected_s = self._clock.now_s()
+
+    def record_progress(self, extension_s: float) -> None:
+        """Sample the followers' progress. `extension_s` allows for slow links."""
+        self._stalls.record(self._raft.status(), self._clock.now_s(), extension_s)
 
     @property
     def is_transferring(self) -> bool:
@@ -85,6 +91,7 @@ class MembershipManager:
                 address=self._inbound.address(raft_id) or member.address,
                 is_leader=raft_id == status.soft_state.leader,
                 is_reachable=self._reachability(raft_id) if status.peers else None,
+                is_stalled=raft_id in self._stalls.stalled,
                 is_learner=raft_id in status.conf.learners,
                 match_index=status.peers[raft_id].match if raft_id in status.peers else 0,
             )
@@ -242,9 +249,9 @@ class MembershipManager:
         return self._is_reachable(raft_id) or (None if self._is_newly_elected else False)
 
     def _is_reachable(self, raft_id: int) -> bool:
-        return raft_id == self._raft_id or self._inbound.had_contact_within(
-            raft_id, self._contact_timeout_s
-        )
+        """Return whether a member counts towards a quorum: it answers, and applies the log."""
+        has_contact = self._inbound.had_contact_within(raft_id, self._contact_timeout_s)
+        return raft_id == self._raft_id or (has_contact and raft_id not in self._stalls.stalled)
 
     @property
     def _is_newly_elected(self) -> bool:

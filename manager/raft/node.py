@@ -13,7 +13,15 @@ from manager.raft.barriers import ReadBarriers
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import ProposalDropped
 from manager.raft.core.members import all_members
-from manager.raft.core.messages import NONE, HardState, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.raft.core.messages import (
+    NONE,
+    EntryKind,
+    HardState,
+    Message,
+    MessageKind,
+    Snapshot,
+    SnapshotMeta,
+)
 from manager.raft.core.raft import Raft
 from manager.raft.core.ready import Ready
 from manager.raft.core.status import RaftRole
@@ -38,6 +46,8 @@ log = structlog.get_logger(__name__)
 
 _READ_PREFIX_RANGE = 1 << 63
 _LINK_SAMPLE_S = 0.25
+# Peers try to reconnect at least once a second.
+_BOOT_DELAY_S = 2.0
 # Peers repeat these, and the replies wait for the disk, so they would pile up while it hangs.
 _REPEATED_KINDS = frozenset({MessageKind.APPEND, MessageKind.PRE_VOTE})
 
@@ -59,7 +69,7 @@ class RaftNode:
     ) -> None:
         """Read the stored log; nothing is sent or written before `run`.
 
-        Errors:  LogCorrupt if the log is inconsistent.
+        Errors:  LogCorrupt if the log is inconsistent; LogForked.
         """
         self._settings = settings = settings or ConsensusSettings()
         self._raft_id = stored.raft_id
@@ -96,7 +106,8 @@ class RaftNode:
         self._writer = self._create_writer(stored.hard_state)
         self._driver = self._create_driver()
         self.membership = self._create_membership(local_member)
-        self._is_only_voter = False
+        self._is_only_voter = self._is_after_boot = False
+        self._stored_conf_index = _find_last_conf_change(stored)
         self._group: asyncio.TaskGroup | None = None
         self._failure: asyncio.Future[None] | None = None
         self._started = asyncio.Event()
@@ -164,11 +175,19 @@ class RaftNode:
 
     # Lifecycle
 
+    def report_boot(self) -> None:
+        """Report, before `run`, that the machine has started, possibly from an old disk.
+
+        Even an only voter then waits a moment, since the cluster may have grown meanwhile.
+        """
+        self._is_after_boot = True
+        self._raft.report_boot(round(_BOOT_DELAY_S / self._settings.tick_s))
+
     async def run(self) -> None:
         """Run the member until cancelled.
 
-        Errors:  LogFailed, LogDamaged, AssertionError and others that make it unsafe to continue:
-                 the process must exit.
+        Errors:  LogFailed, LogDamaged, LogForked and others that make it unsafe to continue: the
+                 process must exit.
         """
         self._failure = asyncio.get_running_loop().create_future()
         try:
@@ -353,6 +372,7 @@ class RaftNode:
                 self._links = self._transport.sample_links()
                 self._link_history.record_links(self._links, now_s)
                 self._update_timing()
+                self.membership.record_progress(self._timing.extension_s)
             self.inbound.report_partial_messages()
             if not self.removed.is_set():  # a removed member starts no elections
                 self._driver.tick()
@@ -399,6 +419,8 @@ class RaftNode:
         self._driver.deliver(message)
 
     def _receive(self, messages: Sequence[Message]) -> None:
+        if self._applier.last_applied.index < self._stored_conf_index:
+            return  # the sender may turn out to be removed, and to have another history
         if self._disk.is_hung:
             messages = [message for message in messages if message.kind not in _REPEATED_KINDS]
         self._driver.receive(messages)
@@ -460,7 +482,8 @@ class RaftNode:
     def _on_applied(self, last_applied: SnapshotMeta, total_bytes: int) -> None:
         self._leadership.on_applied(last_applied.term)
         self._snapshots.on_applied(last_applied.index, total_bytes)
-        if self._is_only_voter and not self._leadership.state.is_ready_leader:
+        may_hurry = self._is_only_voter and not self._is_after_boot
+        if may_hurry and not self._leadership.state.is_ready_leader:
             self._campaign_as_only_voter()
 
     def _on_member_table(self, member_table: MemberTable) -> None:
@@ -483,6 +506,12 @@ class RaftNode:
         log.critical("raft.failed", reason=repr(error))
         if self._failure is not None and not self._failure.done():
             self._failure.set_exception(error)
+
+
+def _find_last_conf_change(stored: StoredLog) -> int:
+    """Return the index of the last stored conf change that is committed; 0 for none."""
+    changes = (entry.index for entry in stored.entries if entry.kind is EntryKind.CONF_CHANGE)
+    return max((index for index in changes if index <= stored.hard_state.commit), default=0)
 
 
 def _build_raft_config(

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
-from manager.raft.core.messages import Entry, HardState, Message, Snapshot, SnapshotMeta
+from manager.raft.core.errors import LogForked
+from manager.raft.core.messages import FORKED, Entry, HardState, Message, Snapshot, SnapshotMeta
 from manager.raft.core.storage import MemoryLog
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot, WriteBatch
 
@@ -60,10 +61,7 @@ class LogWriter:
         required: after a conf change, a member may acknowledge an entry only if it will still know
         after a crash that the change was committed.
         """
-        if message.term:
-            self._latest_hard_state = HardState(
-                term=message.term, vote=message.vote, commit=message.commit
-            )
+        self._latest_hard_state = message.get_hard_state() or self._latest_hard_state
         if self.is_busy or self._needs_write(message):
             self._queue.append(message)
             self._has_work.set()
@@ -76,7 +74,7 @@ class LogWriter:
         self._has_work.set()
 
     async def run(self) -> None:
-        """Write until cancelled. Errors: LogFailed."""
+        """Write until cancelled. Errors: LogFailed; LogForked, once that is stored."""
         while True:
             await self._has_work.wait()
             self._has_work.clear()
@@ -98,6 +96,8 @@ class LogWriter:
         await self._storage.write(
             WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored)
         )
+        if hard_state.floor == FORKED:
+            raise LogForked
         self._written_hard_state = hard_state
         self._cache.set_hard_state(hard_state)
         if snapshot and stored:
@@ -108,8 +108,8 @@ class LogWriter:
     def _needs_write(self, message: Message) -> bool:
         if message.entries or message.snapshot:
             return True
-        written_term_and_vote = (self._written_hard_state.term, self._written_hard_state.vote)
-        return message.term != 0 and (message.term, message.vote) != written_term_and_vote
+        hard_state = message.get_hard_state()
+        return hard_state is not None and hard_state.needs_sync_after(self._written_hard_state)
 
     def _respond(self, message: Message) -> None:
         for response in message.responses:

@@ -88,6 +88,7 @@ def to_wire(member: RaftMember) -> WireMember:
         is_learner=member.is_learner,
         is_leader=member.is_leader,
         is_reachable=member.is_reachable,
+        is_stalled=member.is_stalled,
         match_index=member.match_index,
     )
 
@@ -101,5 +102,6 @@ def from_wire(wire: WireMember) -> RaftMember:
         is_learner=wire.is_learner,
         is_leader=wire.is_leader,
         is_reachable=wire.is_reachable if wire.HasField("is_reachable") else None,
+        is_stalled=wire.is_stalled,
         match_index=wire.match_index,
     )

@@ -12,6 +12,8 @@ from manager.routing.env import ManagerEnv
 from skep.api.errors import SkepError
 from skep.api.types.cluster_status import ClusterStatus, ManagerReport
 
+_STALLED = "it answers, but applies no changes: see its log, its disk and its link to the leader"
+
 
 async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
     """Return the status of all managers. An unresponsive manager times out after 2 s."""
@@ -21,12 +23,12 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
     received = [status for status in statuses if isinstance(status, RaftMemberStatus)]
     max_commit_index = max((status.commit_index for status in received), default=0)
     leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
-    voter_reachability = [
-        isinstance(status, RaftMemberStatus)
-        for member, status in zip(members, statuses, strict=True)
-        if not member.is_learner
-    ]
     saturated_peers = {peer for status in received for peer in status.saturated_peers}
+    reports = [
+        _build_report(env, member, status, max_commit_index, leader_id, saturated_peers)
+        for member, status in zip(members, statuses, strict=True)
+    ]
+    voter_reachability = [report.IsReachable for report in reports if report.IsVoter]
     return ClusterStatus(
         ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
         NodeID=local.node_id,
@@ -34,10 +36,7 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
         Term=local.term,
         HasQuorum=bool(leader_id) and sum(voter_reachability) > len(voter_reachability) // 2,
         Schema=env.store.view().schema,
-        Members=[
-            _build_report(env, member, status, max_commit_index, leader_id, saturated_peers)
-            for member, status in zip(members, statuses, strict=True)
-        ],
+        Members=reports,
     )
 
 
@@ -68,12 +67,16 @@ def _build_report(
         RaftID=member.raft_id,
         IsLeader=member.node_id == leader_id,
         IsVoter=not member.is_learner,
-        IsReachable=isinstance(status, RaftMemberStatus),
+        IsReachable=False,
     )
     if isinstance(status, SkepError):
         return replace(report, Error=status.message)
+    is_stalled = member.is_stalled or (status.is_disk_hung and not report.IsLeader)
     return replace(
         report,
+        IsReachable=not is_stalled,
+        IsStalled=is_stalled,
+        Error=_STALLED if is_stalled else "",
         Term=status.term,
         CommitIndex=status.commit_index,
         AppliedIndex=status.applied_index,

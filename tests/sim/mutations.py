@@ -7,7 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from manager.raft.core import candidate, follower, leader, proposing, reads, replication, terms
+from manager.raft.core import (
+    candidate,
+    follower,
+    leader,
+    lost_entries,
+    proposing,
+    reads,
+    replication,
+    terms,
+)
 from manager.raft.core.log import RaftLog
 from manager.raft.core.messages import ConfChange, Entry, Message, MessageKind, Snapshot
 from manager.raft.core.state import RaftState
@@ -167,6 +176,12 @@ def appends_skip_the_consistency_check(patch: pytest.MonkeyPatch, plan: Plan) ->
     return plan
 
 
+def lost_entries_leave_the_vote(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
+    """Let a member vote and campaign although it knows that it has forgotten entries."""
+    patch.setattr(lost_entries, "raise_floor", lambda _state, _entry: None)
+    return replace(plan, probabilities=replace(plan.probabilities, old_disk=0.1))
+
+
 # Random runs detect these within a few seeds; test_directed.py covers the other two.
 MUTATIONS: tuple[Mutation, ...] = (
     votes_are_not_persisted,
@@ -179,4 +194,5 @@ MUTATIONS: tuple[Mutation, ...] = (
     two_votes_in_a_term,
     reads_skip_the_quorum_check,
     appends_skip_the_consistency_check,
+    lost_entries_leave_the_vote,
 )

@@ -89,12 +89,14 @@ async def _observe(
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         partition_message=partition_message,
         voters=[
-            Voter(name, m.IsReachable, m.Address, m.NodeID, m.CommitIndex)
+            Voter(name, m.IsReachable, m.Address, m.NodeID, m.CommitIndex, m.IsStalled)
             for name, m in members
             if m.IsVoter
         ],
         unreachable_learners={
-            name: m.Address for name, m in members if not m.IsVoter and not m.IsReachable
+            name: m.Address
+            for name, m in members
+            if not (m.IsVoter or m.IsReachable or m.IsStalled)
         },
         hung_managers={m.NodeID: name for name, m in members if m.IsDiskHung},
         overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},

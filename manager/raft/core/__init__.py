@@ -22,6 +22,7 @@ Invariants:
   last entry, and a snapshot commits only if it is restored or its term matches the log.
 - A leader commits only entries of its own term by counting replicas, and serves no read before it
   has committed such an entry.
+- A member that has forgotten entries helps to elect no leader that lacks them (lost_entries.py).
 - An append without a conflicting entry truncates nothing; a committed entry is never replaced.
 - Replies carry their term, and stale replies are ignored. Malformed messages are rejected.
 - At most one conf change is pending: the next is rejected until the previous one is applied, and a
@@ -40,12 +41,13 @@ Rules for the driver (`manager/raft`):
   drop and count the message.
 - Call `report_unreachable` when sending fails, and `report_snapshot` after every snapshot transfer,
   successful or not: replication to that follower is paused until then.
+- Call `report_boot` before the first tick after the machine has started.
 - Call `report_contact` while a large message arrives. Messages may overtake each other.
 - Storage reads from memory (`MemoryLog`), and exposes writes before they are acknowledged. Compact
   only entries that are applied and in a snapshot, and keep some for slow followers. After a conf
   change, take a snapshot if the log has been compacted: a follower is only sent a snapshot whose
   ConfState includes it.
-- A failed write, and every AssertionError, stops the manager; writes are never retried.
+- A failed write, a stored fork, and any unexpected error stop the manager. No write is retried.
 - Reads use `read_index` in safe mode. Lease mode trusts clocks, and is wrong if a follower restarts
   within the lease.
 - A leader transfers leadership before it removes itself: in a cluster of two, the other member

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from manager.raft.core import follower, leader
+from manager.raft.core import follower, leader, lost_entries
 from manager.raft.core.errors import ProposalDropped
-from manager.raft.core.messages import NONE, EntryKind, Message, MessageKind
+from manager.raft.core.messages import NO_ENTRY, NONE, EntryId, EntryKind, Message, MessageKind
 from manager.raft.core.quorum import VoteResult
 from manager.raft.core.replication import broadcast_append
 from manager.raft.core.state import RaftState
 from manager.raft.core.status import RaftRole
 
 CAMPAIGN_TRANSFER = b"transfer"
+
+_MAX_SKIPPED_TERMS = 1000
 
 _REPLY_KINDS = {
     MessageKind.VOTE: MessageKind.VOTE_REPLY,
@@ -41,7 +43,11 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
         or (message.kind is MessageKind.PRE_VOTE and message.term > state.term)
     )
     # Learners vote too: a conf change that is not in their log yet may have promoted them.
-    is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
+    is_granted = (
+        may_vote
+        and state.log.is_up_to_date(message.log_term, message.index)
+        and EntryId(term=message.log_term, index=message.index) >= state.floor
+    )
     # A removed member with a longer log can never lead, so it sends its commit index with the
     # rejection: the candidate may need that index to make progress.
     commit = 0 if is_granted or state.is_promotable() else state.log.committed
@@ -55,11 +61,20 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
             reject=not is_granted,
             commit=commit,
             log_term=state.log.term(commit) if commit else 0,
+            floor=NO_ENTRY if is_granted else lost_entries.get_floor_for(state, message.sender),
         )
     )
     if is_granted and message.kind is MessageKind.VOTE:
         state.election_elapsed = 0
         state.vote = message.sender
+
+
+def learn_floor(state: RaftState, message: Message) -> None:
+    """Take the floor from an election's message of any term, and give up a hopeless campaign."""
+    lost_entries.raise_floor(state, message.floor)
+    is_campaigning = state.role in {RaftRole.PRE_CANDIDATE, RaftRole.CANDIDATE}
+    if is_campaigning and state.floor > state.log.last_id():
+        follower.become_follower(state, state.term, NONE)
 
 
 def step(state: RaftState, message: Message) -> None:
@@ -79,7 +94,10 @@ def step(state: RaftState, message: Message) -> None:
 
 
 def _become_candidate(state: RaftState, context: bytes) -> None:
-    state.reset(state.term + 1)
+    # After a boot, the next terms may have been used and forgotten. Other entries with the same
+    # ids would hide a fork.
+    skipped_terms = state.config.random_below(_MAX_SKIPPED_TERMS) if state.is_after_boot else 0
+    state.reset(state.term + 1 + skipped_terms)
     state.vote = state.id
     state.role = RaftRole.CANDIDATE
     _request_votes(state, MessageKind.VOTE, state.term, context)
@@ -110,6 +128,7 @@ def _request_votes(state: RaftState, kind: MessageKind, term: int, context: byte
                 log_term=last.term,
                 index=last.index,
                 context=context,
+                floor=lost_entries.get_floor_for(state, id_),
             )
         )
 

@@ -44,6 +44,16 @@ class LogCorrupt(DamagedState):
         super().__init__(f"the raft log contradicts itself: {reason}")
 
 
+class LogForked(DamagedState):
+    """The member and the leader have committed different entries."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the raft log has other committed changes than the leader's, because managers went "
+            "on from an old copy of their disks. Nothing was changed"
+        )
+
+
 class EntriesCompacted(LookupError):
     """Storage no longer has the entries: a snapshot has replaced them."""
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from manager.raft.core import lost_entries
 from manager.raft.core.config import ReadMode
 from manager.raft.core.errors import MessageRefused, ProposalDropped
 from manager.raft.core.members import from_conf_state
-from manager.raft.core.messages import NONE, Message, MessageKind, Snapshot
+from manager.raft.core.messages import NO_ENTRY, NONE, EntryId, Message, MessageKind, Snapshot
 from manager.raft.core.ready import ReadState
 from manager.raft.core.state import RaftState
 from manager.raft.core.status import RaftRole
@@ -54,16 +55,13 @@ def step(state: RaftState, message: Message) -> None:
 
 def handle_leader_message(state: RaftState, message: Message) -> None:
     """Process a message from this term's leader."""
+    if lost_entries.check_fork(state, message):
+        return
     match message.kind:
         case MessageKind.APPEND:
             _handle_append(state, message)
         case MessageKind.HEARTBEAT:
-            state.log.commit_to(message.commit)
-            state.send(
-                state.build_message(
-                    MessageKind.HEARTBEAT_REPLY, message.sender, context=message.context
-                )
-            )
+            _handle_heartbeat(state, message)
         case _:
             assert message.snapshot is not None
             restored = _restore(state, message.snapshot)
@@ -136,6 +134,41 @@ def _forward_proposal(state: RaftState, message: Message) -> None:
         entries=message.entries,
     )
     forward(state, forwarded)
+
+
+def _handle_heartbeat(state: RaftState, message: Message) -> None:
+    if state.is_after_boot:
+        # A leader that was elected meanwhile does not know what this member has confirmed.
+        lost_entries.raise_floor(state, message.floor)
+        state.is_after_boot = False
+    if lost_entries.has_lost(state, message):
+        _report_lost_entries(state, message)
+        return
+    if message.commit > state.log.committed and lost_entries.may_commit(state, message):
+        state.log.commit_to(message.commit)
+    state.send(
+        state.build_message(
+            MessageKind.HEARTBEAT_REPLY,
+            message.sender,
+            context=message.context,
+            applied=state.log.applied,
+        )
+    )
+
+
+def _report_lost_entries(state: RaftState, heartbeat: Message) -> None:
+    """Ask for the entries again. The floor is stored first, since the leader then forgets it."""
+    index = max(heartbeat.match.index, heartbeat.commit)
+    # Only a log with an entry of this term surely has the entries confirmed to earlier leaders.
+    lost_entries.raise_floor(state, EntryId(term=state.term, index=index))
+    if heartbeat.match == NO_ENTRY:
+        # A leader up to 0.5.0 lowers a match index only in a new term.
+        become_follower(state, state.term + 1, NONE)
+    else:
+        kind = MessageKind.HEARTBEAT_REPLY
+        state.send_after_append(
+            state.build_message(kind, heartbeat.sender, index=index, reject=True)
+        )
 
 
 def _handle_append(state: RaftState, message: Message) -> None:

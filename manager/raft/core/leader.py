@@ -21,6 +21,7 @@ def become_leader(state: RaftState) -> None:
     state.reset(state.term)
     state.leader = state.id
     state.role = RaftRole.LEADER
+    state.is_after_boot = False
     own_progress = state.tracker.peers[state.id]
     own_progress.become_replicate()
     own_progress.is_recently_active = True
@@ -146,6 +147,9 @@ def _on_append_reply(state: RaftState, message: Message) -> None:
 
 
 def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
+    if peer.state is ProgressState.PROBE and message.index == peer.match == peer.next - 1:
+        # It rejects an entry that it has confirmed. Up to 0.5.0, it reports that in no other way.
+        peer.forget_match()
     hint = message.reject_hint
     if message.log_term:
         # Skip the leader's entries with a higher term than the follower's hint: they cannot match.
@@ -176,6 +180,9 @@ def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
         return
     peer.is_recently_active = True
     peer.is_append_flow_paused = False
+    peer.applied = message.applied
+    if message.reject and message.index == peer.match:
+        peer.forget_match()
     if peer.match < state.log.last_index() or peer.state is ProgressState.PROBE:
         send_append(state, message.sender)
     if message.context:

@@ -83,6 +83,14 @@ class RaftLog:
         except LookupError:
             return False
 
+    def conflicts(self, term: int, index: int) -> bool:
+        """Return whether the log has an entry of another term at `index`. Term 0 is unknown."""
+        return term != 0 and self._term_or_zero(index) not in {0, term}
+
+    def find_id(self, index: int) -> EntryId:
+        """Return the id of the entry at `index`; its term is 0 if the entry is compacted."""
+        return EntryId(term=self._term_or_zero(index), index=index)
+
     def entries(self, lo: int, max_bytes: int) -> list[Entry]:
         """Return up to `max_bytes` of entries starting at `lo`; the first may exceed the limit."""
         last = self.last_index()

@@ -10,7 +10,9 @@ from msgspec import Struct
 class RaftMember(Struct, frozen=True, kw_only=True):
     """A manager as a member of the Raft cluster.
 
-    is_reachable: whether the leader has heard from it recently; None if unknown.
+    is_reachable: whether the leader has heard from it recently, and it is not stalled; None if
+                  unknown.
+    is_stalled:   the leader has long seen it apply none of the entries that it lacks.
     match_index:  the highest log index known to be replicated on it; 0 if unknown.
     """
 
@@ -19,6 +21,7 @@ class RaftMember(Struct, frozen=True, kw_only=True):
     address: str
     is_leader: bool = False
     is_reachable: bool | None = None
+    is_stalled: bool = False
     is_learner: bool = False
     match_index: int = 0
 

@@ -39,19 +39,32 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     key: bytes = b""
 
 
-class EntryId(msgspec.Struct, frozen=True, gc=False):
-    """An entry's term and index. Entries with equal ids are equal."""
+class EntryId(msgspec.Struct, frozen=True, gc=False, order=True):
+    """An entry's term and index. Entries with equal ids are equal; elections use their order."""
 
     term: int
     index: int
 
 
+NO_ENTRY = EntryId(term=0, index=0)
+FORKED = EntryId(term=2**63 - 1, index=2**63 - 1)
+"""The floor of a member whose committed entries differ from the leader's. No log reaches it."""
+
+
 class HardState(msgspec.Struct, frozen=True, gc=False):
-    """The state that must be on disk before any message that depends on it is sent."""
+    """The state that must be on disk before any message that depends on it is sent.
+
+    floor:  the member votes as if its log reached at least this entry (lost_entries.py).
+    """
 
     term: int = 0
     vote: int = NONE
     commit: int = 0
+    floor: EntryId = NO_ENTRY
+
+    def needs_sync_after(self, stored: HardState) -> bool:
+        """Return whether more has changed than the commit index, which a member can recover."""
+        return self.term != stored.term or self.vote != stored.vote or self.floor != stored.floor
 
 
 class ConfState(msgspec.Struct, frozen=True):
@@ -173,12 +186,18 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     APPEND_REPLY    index is the follower's match index. If reject is set, it is the rejected
                     index, and (log_term, reject_hint) suggests where to probe next
     VOTE, PRE_VOTE  (log_term, index) of the candidate's last entry; context marks a transfer
-    HEARTBEAT       commit is capped at the receiver's match index; context identifies a read
+    HEARTBEAT       commit is capped at the receiver's match index; context identifies a read;
+                    match is the entry at that index, with term 0 if it is compacted
+    HEARTBEAT_REPLY  applied is the sender's applied index. If reject is set, the sender has lost
+                    the entry at index
     READ_INDEX(_REPLY)  context identifies the read; index is the result
     TRANSFER_LEADER  vote is the id of the member that should become the leader
     STORAGE_APPEND  the entries and snapshot to write, and the hard state if term is set;
                     `responses` are delivered once that is on disk
     STORAGE_APPLY   entries to apply; `responses` are delivered once that is done
+
+    In heartbeats and elections, floor is the sender's last committed entry. Releases up to 0.5.0
+    neither send nor read match, floor and applied.
     """
 
     kind: MessageKind
@@ -194,7 +213,14 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     reject: bool = False
     reject_hint: int = 0
     context: bytes = b""
+    match: EntryId = NO_ENTRY
+    floor: EntryId = NO_ENTRY
+    applied: int = 0
     responses: tuple[Message, ...] = ()
+
+    def get_hard_state(self) -> HardState | None:
+        """Return the hard state that a STORAGE_APPEND carries; None if it has not changed."""
+        return HardState(self.term, self.vote, self.commit, self.floor) if self.term else None
 
 
 _CONF_CHANGE_DECODER = msgspec.msgpack.Decoder(ConfChange)

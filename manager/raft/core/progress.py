@@ -55,6 +55,7 @@ class Progress:
 
     match:                  the highest index known to match the leader's log.
     next:                   the next index to send.
+    applied:                the applied index in the last heartbeat reply; 0 if unknown.
     is_recently_active:     the member has responded since the last quorum check.
     is_append_flow_paused:  a probe is in flight, or the in-flight window is full. Appends resume
                             after an append reply or a heartbeat reply.
@@ -62,6 +63,7 @@ class Progress:
 
     __slots__ = (
         "_sent_commit",
+        "applied",
         "inflights",
         "is_append_flow_paused",
         "is_learner",
@@ -77,6 +79,7 @@ class Progress:
     ) -> None:
         self.state = ProgressState.PROBE
         self.match = 0
+        self.applied = 0
         self.next = next_index
         self.inflights = inflights
         self.is_learner = is_learner
@@ -109,6 +112,12 @@ class Progress:
         self.pending_snapshot = index
         self.next = index + 1
         self._sent_commit = index
+
+    def forget_match(self) -> None:
+        """Search for the match index again, since the member has lost entries."""
+        if self.state is not ProgressState.SNAPSHOT:
+            self.become_probe()
+        self.match = 0
 
     def record_sent_entries(self, count: int, size_bytes: int) -> None:
         """Record an append of `count` entries; a probe or a full window pauses the flow."""
@@ -159,6 +168,7 @@ class Progress:
             state=self.state,
             match=self.match,
             next=self.next,
+            applied=self.applied,
             is_learner=self.is_learner,
             is_paused=self.is_paused(),
             is_recently_active=self.is_recently_active,

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
+from functools import wraps
+from typing import Concatenate, ParamSpec, TypeVar
 
 from manager.raft.core import candidate, follower, leader, members, proposing, reads, terms
 from manager.raft.core.config import MemberConfig, ReadMode
@@ -10,6 +13,7 @@ from manager.raft.core.follower import become_follower
 from manager.raft.core.log import RaftLog
 from manager.raft.core.members import from_conf_state
 from manager.raft.core.messages import (
+    NO_ENTRY,
     NONE,
     ConfChange,
     ConfState,
@@ -27,21 +31,46 @@ from manager.raft.core.status import MemberStatus, RaftRole
 from manager.raft.core.storage import Storage
 from manager.raft.core.terms import check_term
 from manager.raft.core.validation import check_message, check_stored_state
+from skep.api.errors import SkepError
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _fail_permanently(
+    method: Callable[Concatenate[Raft, P], T],
+) -> Callable[Concatenate[Raft, P], T]:
+    """Repeat an unexpected error in every later call, so that no caller can swallow it."""
+
+    @wraps(method)
+    def call(raft: Raft, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        if raft.failure is not None:
+            raise raft.failure
+        try:
+            return method(raft, *args, **kwargs)
+        except SkepError:
+            raise
+        except Exception as error:
+            raft.failure = error
+            raise
+
+    return call
 
 
 class Raft:
     """One Raft member, without a clock, network or disk of its own.
 
     The driver passes in ticks and messages, and does the work that `ready` returns. Calls never
-    block, and are not thread-safe. After an AssertionError (a violated invariant) the member must
-    stop, because its further messages could be wrong.
+    block, and are not thread-safe. After an unexpected error, such as a violated invariant, the
+    member must stop, because its further messages could be wrong: the next `tick` fails too.
     """
 
     def __init__(self, config: MemberConfig, storage: Storage) -> None:
         """Start as a follower with the stored state.
 
-        Errors:  LogCorrupt when hard state, log and snapshot contradict one another.
+        Errors:  LogCorrupt when hard state, log and snapshot contradict one another; LogForked.
         """
+        self.failure: Exception | None = None
         hard_state = check_stored_state(config, storage)
         meta = storage.snapshot().meta
         self._config = config
@@ -59,6 +88,7 @@ class Raft:
         become_follower(self._state, self._state.term, NONE)
         self._ready_tracker = ReadyTracker(self._state)
 
+    @_fail_permanently
     def tick(self) -> None:
         """Advance the logical clock, which drives elections, heartbeats and the quorum check."""
         state = self._state
@@ -67,6 +97,7 @@ class Raft:
         elif follower.tick(state):
             candidate.campaign(state)
 
+    @_fail_permanently
     def step(self, message: Message) -> None:
         """Process a message from a peer, or a response from a storage worker.
 
@@ -75,13 +106,17 @@ class Raft:
                  that a peer forwarded).
         """
         check_message(self._state, message)
+        if message.floor != NO_ENTRY and message.kind is not MessageKind.HEARTBEAT:
+            candidate.learn_floor(self._state, message)
         if check_term(self._state, message):
             self._dispatch(message)
 
+    @_fail_permanently
     def campaign(self) -> None:
         """Start an election now, if this member is promotable."""
         candidate.campaign(self._state)
 
+    @_fail_permanently
     def propose(self, data: bytes, key: bytes = b"") -> EntryId | None:
         """Propose a command; return its entry's id, or None if it was forwarded to the leader.
 
@@ -90,6 +125,7 @@ class Raft:
         """
         return self._propose(Entry(data=data, key=key))
 
+    @_fail_permanently
     def propose_conf_change(self, change: ConfChange, key: bytes = b"") -> EntryId | None:
         """Propose a conf change, like `propose`. Only one conf change may be pending.
 
@@ -102,6 +138,7 @@ class Raft:
             Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change), key=key)
         )
 
+    @_fail_permanently
     def read_index(self, context: bytes) -> None:
         """Request the index that a linearizable read must wait for: see `Ready.read_states`.
 
@@ -127,6 +164,7 @@ class Raft:
         """Return whether the leader and the followers ahead of `peer` form a quorum without it."""
         return self._state.tracker.is_quorum_ahead_of(peer, self._state.id)
 
+    @_fail_permanently
     def transfer_leader(self, to: int) -> None:
         """Transfer leadership to a voter, if there is a leader. Abort after an election timeout."""
         state = self._state
@@ -136,10 +174,12 @@ class Raft:
             # This kind of message carries the transferee in `vote`.
             state.send(state.build_message(MessageKind.TRANSFER_LEADER, state.leader, vote=to))
 
+    @_fail_permanently
     def forget_leader(self) -> None:
         """Make a follower forget its leader, so that it may grant pre-votes immediately."""
         follower.forget_leader(self._state)
 
+    @_fail_permanently
     def report_unreachable(self, peer: int) -> None:
         """Report that a message to a peer could not be sent."""
         if self._state.role is RaftRole.LEADER:
@@ -158,6 +198,14 @@ class Raft:
         elif state.role is RaftRole.LEADER and (progress := state.tracker.peers.get(peer)):
             progress.is_recently_active |= state.config.read_mode is ReadMode.SAFE
 
+    def report_boot(self, delay_ticks: int) -> None:
+        """Report that the disk may have gone back in time, and delay the first election.
+
+        Meanwhile, peers that know more can say so, even if the log does not list them yet.
+        """
+        self._state.is_after_boot = True
+        self._state.election_elapsed = -delay_ticks
+
     def report_disk(self, is_hung: bool) -> None:
         """Report whether writes hang. Meanwhile, this member starts no election."""
         self._state.is_disk_hung = is_hung
@@ -173,6 +221,7 @@ class Raft:
         )
         self._state.randomize_election_timeout()
 
+    @_fail_permanently
     def report_snapshot(self, peer: int, is_ok: bool) -> None:
         """Report the result of a snapshot transfer. Appends to the peer are paused until then."""
         if self._state.role is RaftRole.LEADER:
@@ -182,6 +231,7 @@ class Raft:
         """Return whether `ready` would return work."""
         return self._ready_tracker.has_ready()
 
+    @_fail_permanently
     def ready(self) -> Ready:
         """Return the outstanding work, and mark it as in progress.
 
@@ -189,12 +239,14 @@ class Raft:
         """
         return self._ready_tracker.next_ready()
 
+    @_fail_permanently
     def advance(self) -> None:
         """Report that all work of the last `ready` is stored, sent and applied."""
         for message in self._ready_tracker.advance():
             if check_term(self._state, message):
                 self._dispatch(message)
 
+    @_fail_permanently
     def apply_conf_change(self, change: ConfChange) -> ConfState:
         """Apply a committed conf change, and return the new ConfState.
 

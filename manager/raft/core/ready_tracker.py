@@ -36,6 +36,7 @@ class ReadyTracker:
             or log.committed != hard_state.commit
             or state.term != hard_state.term
             or state.vote != hard_state.vote
+            or state.floor != hard_state.floor
             or state.leader != soft_state.leader
             or state.role is not soft_state.role
             or (log.unstable.snapshot and log.unstable.next_snapshot())
@@ -76,9 +77,7 @@ class ReadyTracker:
             entries=entries,
             snapshot=log.unstable.next_snapshot(),
             committed=tuple(log.next_committed(allow_unstable=self._may_apply_unstable)),
-            # The member can recover a lost commit index, but not a lost term, vote or entry.
-            must_sync=bool(entries)
-            or (hard_state.term, hard_state.vote) != (prev_hard_state.term, prev_hard_state.vote),
+            must_sync=bool(entries) or hard_state.needs_sync_after(prev_hard_state),
         )
 
     def _accept(self, ready: Ready) -> None:
@@ -140,6 +139,7 @@ class ReadyTracker:
             term=hard_state.term,
             vote=hard_state.vote,
             commit=hard_state.commit,
+            floor=hard_state.floor,
             entries=ready.entries,
             snapshot=ready.snapshot,
             responses=tuple(responses),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.raft.core.errors import SnapshotUnavailable
 from manager.raft.core.members import all_members
-from manager.raft.core.messages import Entry, MessageKind, entries_size
+from manager.raft.core.messages import NO_ENTRY, Entry, MessageKind, entries_size
 from manager.raft.core.progress import Progress
 from manager.raft.core.state import RaftState
 from manager.raft.core.status import ProgressState
@@ -69,9 +69,18 @@ def broadcast_heartbeat(state: RaftState, context: bytes) -> None:
 def send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
     """Send one member a heartbeat; `context` confirms a read."""
     # The member's log may differ beyond `match`, so do not report more than that as committed.
-    peer = state.tracker.peers[to]
-    commit = min(peer.match, state.log.committed)
-    state.send(state.build_message(MessageKind.HEARTBEAT, to, commit=commit, context=context))
+    peer, log = state.tracker.peers[to], state.log
+    commit = min(peer.match, log.committed)
+    state.send(
+        state.build_message(
+            MessageKind.HEARTBEAT,
+            to,
+            commit=commit,
+            context=context,
+            match=log.find_id(peer.match),
+            floor=log.find_id(log.committed) if log.committed > peer.match else NO_ENTRY,
+        )
+    )
     peer.record_sent_commit(commit)
 
 

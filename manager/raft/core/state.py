@@ -70,12 +70,13 @@ class ReadQueue:
 class RaftState:
     """One member's state, and its two queues of outgoing messages.
 
-    term, vote and log.committed are the hard state, which is persisted before any message that
-    depends on it is sent.
+    term, vote, floor and log.committed are the hard state, which is persisted before any message
+    that depends on it is sent.
 
     leader:                      the current leader, NONE if unknown
     lead_transferee:             the target of the leader transfer in progress
     has_transferred_leadership:  a transfer was started in this term, which ends the lease
+    is_after_boot:               the disk may have gone back, and no leader was heard since
     pending_conf_index:          conf changes are rejected until this index is applied
     uncommitted_bytes:           the size of the data proposed in this term and not applied yet
     """
@@ -84,9 +85,11 @@ class RaftState:
         "config",
         "election_elapsed",
         "election_timeout",
+        "floor",
         "has_transferred_leadership",
         "heartbeat_elapsed",
         "id",
+        "is_after_boot",
         "is_disk_hung",
         "lead_transferee",
         "leader",
@@ -105,6 +108,7 @@ class RaftState:
 
     def __init__(self, config: MemberConfig, log: RaftLog, hard_state: HardState) -> None:
         self.config = config
+        self.is_after_boot = False
         self.is_disk_hung = False
         self.id = config.id
         self.log = log
@@ -114,6 +118,7 @@ class RaftState:
         )
         self.term = hard_state.term
         self.vote = hard_state.vote
+        self.floor = hard_state.floor
         self.role = RaftRole.FOLLOWER
         self.leader = NONE
         self.lead_transferee = NONE
@@ -134,7 +139,7 @@ class RaftState:
 
     def hard_state(self) -> HardState:
         """Return the state that must be stored."""
-        return HardState(term=self.term, vote=self.vote, commit=self.log.committed)
+        return HardState(self.term, self.vote, self.log.committed, self.floor)
 
     def build_message(self, kind: MessageKind, to: int, **fields: Any) -> Message:
         """Return a message from this member, in its current term."""
@@ -176,13 +181,14 @@ class RaftState:
         self.election_timeout = ticks + self.config.random_below(ticks)
 
     def is_promotable(self) -> bool:
-        """Return whether this member is a voter that can write, and restores no snapshot."""
+        """Return whether this member is a voter that can write, and lacks no snapshot or floor."""
         own_progress = self.tracker.peers.get(self.id)
         return (
             own_progress is not None
             and not own_progress.is_learner
             and not self.is_disk_hung
             and self.log.unstable.snapshot is None
+            and self.log.last_id() >= self.floor
         )
 
     def has_committed_in_term(self) -> bool:

@@ -38,6 +38,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
 
     match:             the highest index known to match the leader's log.
     next:              the next index to send.
+    applied:           the member's applied index; 0 if unknown.
     inflight:          the number of unacknowledged appends.
     pending_snapshot:  the index of the snapshot being sent, 0 if none.
     """
@@ -51,6 +52,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     pending_snapshot: int
     inflight: int
     is_inflight_full: bool
+    applied: int = 0
 
 
 class MemberStatus(msgspec.Struct, frozen=True):

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from manager.raft.core.config import NO_LIMIT, MemberConfig
-from manager.raft.core.errors import ChangeRefused, LogCorrupt, MessageRefused
+from manager.raft.core.errors import ChangeRefused, LogCorrupt, LogForked, MessageRefused
 from manager.raft.core.members import from_conf_state
 from manager.raft.core.messages import (
+    FORKED,
     LOCAL_APPEND,
     LOCAL_APPLY,
     NONE,
@@ -15,6 +16,7 @@ from manager.raft.core.messages import (
     SnapshotMeta,
 )
 from manager.raft.core.state import RaftState
+from manager.raft.core.status import RaftRole
 from manager.raft.core.storage import Storage
 
 _LOCAL_REPLY_SENDERS = {
@@ -50,9 +52,16 @@ def check_message(state: RaftState, message: Message) -> None:
         raise MessageRefused(f"a reply came from {message.sender}, which is not a member")
     if (message.term == 0) != (kind in _KINDS_WITHOUT_TERM):
         raise MessageRefused(f"a message of kind {kind.name} has term {message.term}")
-    match kind:
+    _check_content(state, message)
+
+
+def _check_content(state: RaftState, message: Message) -> None:
+    match message.kind:
         case MessageKind.APPEND:
             _check_append(message)
+        case MessageKind.APPEND_REPLY if state.role is RaftRole.LEADER and not message.reject:
+            if message.term == state.term and message.index > state.log.last_index():
+                raise MessageRefused(f"{message.sender} confirms an entry that does not exist")
         case MessageKind.SNAPSHOT:
             _check_snapshot(message)
         case MessageKind.PROPOSE if not message.entries:
@@ -62,11 +71,13 @@ def check_message(state: RaftState, message: Message) -> None:
 
 
 def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
-    """Validate the storage and return the initial hard state. Errors: LogCorrupt.
+    """Validate the storage and return the initial hard state. Errors: LogCorrupt, LogForked.
 
     Never repairs storage by dropping entries: this member may have acknowledged them.
     """
     hard_state, conf = storage.initial_state()
+    if hard_state.floor == FORKED:
+        raise LogForked
     meta = storage.snapshot().meta
     first, last = storage.first_index(), storage.last_index()
     if first - 1 > meta.index:
@@ -86,7 +97,7 @@ def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
         from_conf_state(conf)
     except ChangeRefused as error:
         raise LogCorrupt(f"its ConfState is invalid: {error.reason}") from error
-    return HardState(term=hard_state.term, vote=hard_state.vote, commit=commit)
+    return HardState(hard_state.term, hard_state.vote, commit, hard_state.floor)
 
 
 def _check_terms(storage: Storage, meta: SnapshotMeta, term: int) -> None:

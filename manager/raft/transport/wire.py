@@ -6,8 +6,10 @@ from functools import cache
 
 from manager.raft.core.errors import MessageRefused
 from manager.raft.core.messages import (
+    NO_ENTRY,
     ConfState,
     Entry,
+    EntryId,
     EntryKind,
     Message,
     MessageKind,
@@ -38,6 +40,10 @@ def to_wire(message: Message) -> pb.RaftMessage:
         reject_hint=message.reject_hint,
         context=message.context,
     )
+    if message.kind is not MessageKind.APPEND and message.kind is not MessageKind.APPEND_REPLY:
+        wire.match_term, wire.match_index = message.match.term, message.match.index
+        wire.floor_term, wire.floor_index = message.floor.term, message.floor.index
+        wire.applied = message.applied
     for entry in message.entries:
         wire.entries.add(
             term=entry.term,
@@ -82,6 +88,9 @@ def from_wire(wire: pb.RaftMessage) -> Message:
         reject=wire.reject,
         reject_hint=wire.reject_hint,
         context=wire.context,
+        match=EntryId(wire.match_term, wire.match_index) if wire.match_index else NO_ENTRY,
+        floor=EntryId(wire.floor_term, wire.floor_index) if wire.floor_index else NO_ENTRY,
+        applied=wire.applied,
     )
 
 

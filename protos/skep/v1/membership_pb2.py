@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/membership.proto\x12\x07skep.v1\"\xa7\x01\n\nRaftMember\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x12\n\nis_learner\x18\x04 \x01(\x08\x12\x11\n\tis_leader\x18\x05 \x01(\x08\x12\x19\n\x0cis_reachable\x18\x06 \x01(\x08H\x00\x88\x01\x01\x12\x13\n\x0bmatch_index\x18\x07 \x01(\x04\x42\x0f\n\r_is_reachable\"?\n\x0bJoinRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06schema\x18\x03 \x01(\r\"E\n\x0cJoinResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.skep.v1.RaftMember\x12\x0f\n\x07removed\x18\x02 \x03(\x04\"\x1f\n\x0cLeaveRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\"\x0f\n\rLeaveResponse\"!\n\x0eResolveRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\"\"\n\x0fResolveResponse\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\r\n\x0bListRequest\"4\n\x0cListResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.skep.v1.RaftMember2\xec\x01\n\nMembership\x12\x33\n\x04Join\x12\x14.skep.v1.JoinRequest\x1a\x15.skep.v1.JoinResponse\x12\x36\n\x05Leave\x12\x15.skep.v1.LeaveRequest\x1a\x16.skep.v1.LeaveResponse\x12<\n\x07Resolve\x12\x17.skep.v1.ResolveRequest\x1a\x18.skep.v1.ResolveResponse\x12\x33\n\x04List\x12\x14.skep.v1.ListRequest\x1a\x15.skep.v1.ListResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/membership.proto\x12\x07skep.v1\"\xbb\x01\n\nRaftMember\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x12\n\nis_learner\x18\x04 \x01(\x08\x12\x11\n\tis_leader\x18\x05 \x01(\x08\x12\x19\n\x0cis_reachable\x18\x06 \x01(\x08H\x00\x88\x01\x01\x12\x13\n\x0bmatch_index\x18\x07 \x01(\x04\x12\x12\n\nis_stalled\x18\x08 \x01(\x08\x42\x0f\n\r_is_reachable\"?\n\x0bJoinRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06schema\x18\x03 \x01(\r\"E\n\x0cJoinResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.skep.v1.RaftMember\x12\x0f\n\x07removed\x18\x02 \x03(\x04\"\x1f\n\x0cLeaveRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\"\x0f\n\rLeaveResponse\"!\n\x0eResolveRequest\x12\x0f\n\x07raft_id\x18\x01 \x01(\x04\"\"\n\x0fResolveResponse\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\r\n\x0bListRequest\"4\n\x0cListResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.skep.v1.RaftMember2\xec\x01\n\nMembership\x12\x33\n\x04Join\x12\x14.skep.v1.JoinRequest\x1a\x15.skep.v1.JoinResponse\x12\x36\n\x05Leave\x12\x15.skep.v1.LeaveRequest\x1a\x16.skep.v1.LeaveResponse\x12<\n\x07Resolve\x12\x17.skep.v1.ResolveRequest\x1a\x18.skep.v1.ResolveResponse\x12\x33\n\x04List\x12\x14.skep.v1.ListRequest\x1a\x15.skep.v1.ListResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,23 +32,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'protos.skep.v1.membership_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RAFTMEMBER']._serialized_start=45
-  _globals['_RAFTMEMBER']._serialized_end=212
-  _globals['_JOINREQUEST']._serialized_start=214
-  _globals['_JOINREQUEST']._serialized_end=277
-  _globals['_JOINRESPONSE']._serialized_start=279
-  _globals['_JOINRESPONSE']._serialized_end=348
-  _globals['_LEAVEREQUEST']._serialized_start=350
-  _globals['_LEAVEREQUEST']._serialized_end=381
-  _globals['_LEAVERESPONSE']._serialized_start=383
-  _globals['_LEAVERESPONSE']._serialized_end=398
-  _globals['_RESOLVEREQUEST']._serialized_start=400
-  _globals['_RESOLVEREQUEST']._serialized_end=433
-  _globals['_RESOLVERESPONSE']._serialized_start=435
-  _globals['_RESOLVERESPONSE']._serialized_end=469
-  _globals['_LISTREQUEST']._serialized_start=471
-  _globals['_LISTREQUEST']._serialized_end=484
-  _globals['_LISTRESPONSE']._serialized_start=486
-  _globals['_LISTRESPONSE']._serialized_end=538
-  _globals['_MEMBERSHIP']._serialized_start=541
-  _globals['_MEMBERSHIP']._serialized_end=777
+  _globals['_RAFTMEMBER']._serialized_end=232
+  _globals['_JOINREQUEST']._serialized_start=234
+  _globals['_JOINREQUEST']._serialized_end=297
+  _globals['_JOINRESPONSE']._serialized_start=299
+  _globals['_JOINRESPONSE']._serialized_end=368
+  _globals['_LEAVEREQUEST']._serialized_start=370
+  _globals['_LEAVEREQUEST']._serialized_end=401
+  _globals['_LEAVERESPONSE']._serialized_start=403
+  _globals['_LEAVERESPONSE']._serialized_end=418
+  _globals['_RESOLVEREQUEST']._serialized_start=420
+  _globals['_RESOLVEREQUEST']._serialized_end=453
+  _globals['_RESOLVERESPONSE']._serialized_start=455
+  _globals['_RESOLVERESPONSE']._serialized_end=489
+  _globals['_LISTREQUEST']._serialized_start=491
+  _globals['_LISTREQUEST']._serialized_end=504
+  _globals['_LISTRESPONSE']._serialized_start=506
+  _globals['_LISTRESPONSE']._serialized_end=558
+  _globals['_MEMBERSHIP']._serialized_start=561
+  _globals['_MEMBERSHIP']._serialized_end=797
 # @@protoc_insertion_point(module_scope)

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class RaftMember(_message.Message):
-    __slots__ = ("raft_id", "node_id", "address", "is_learner", "is_leader", "is_reachable", "match_index")
+    __slots__ = ("raft_id", "node_id", "address", "is_learner", "is_leader", "is_reachable", "match_index", "is_stalled")
     RAFT_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -15,6 +15,7 @@ class RaftMember(_message.Message):
     IS_LEADER_FIELD_NUMBER: _ClassVar[int]
     IS_REACHABLE_FIELD_NUMBER: _ClassVar[int]
     MATCH_INDEX_FIELD_NUMBER: _ClassVar[int]
+    IS_STALLED_FIELD_NUMBER: _ClassVar[int]
     raft_id: int
     node_id: str
     address: str
@@ -22,7 +23,8 @@ class RaftMember(_message.Message):
     is_leader: bool
     is_reachable: bool
     match_index: int
-    def __init__(self, raft_id: _Optional[int] = ..., node_id: _Optional[str] = ..., address: _Optional[str] = ..., is_learner: _Optional[bool] = ..., is_leader: _Optional[bool] = ..., is_reachable: _Optional[bool] = ..., match_index: _Optional[int] = ...) -> None: ...
+    is_stalled: bool
+    def __init__(self, raft_id: _Optional[int] = ..., node_id: _Optional[str] = ..., address: _Optional[str] = ..., is_learner: _Optional[bool] = ..., is_leader: _Optional[bool] = ..., is_reachable: _Optional[bool] = ..., match_index: _Optional[int] = ..., is_stalled: _Optional[bool] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
     __slots__ = ("raft_id", "address", "schema")

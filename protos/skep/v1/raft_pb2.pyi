@@ -126,7 +126,7 @@ class RaftSnapshot(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., configuration: _Optional[_Union[RaftConfiguration, _Mapping]] = ..., about: _Optional[bytes] = ...) -> None: ...
 
 class RaftMessage(_message.Message):
-    __slots__ = ("kind", "to", "sender", "term", "log_term", "index", "entries", "commit", "vote", "snapshot", "reject", "reject_hint", "context")
+    __slots__ = ("kind", "to", "sender", "term", "log_term", "index", "entries", "commit", "vote", "snapshot", "reject", "reject_hint", "context", "match_term", "match_index", "floor_term", "floor_index", "applied")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TO_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
@@ -140,6 +140,11 @@ class RaftMessage(_message.Message):
     REJECT_FIELD_NUMBER: _ClassVar[int]
     REJECT_HINT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
+    MATCH_TERM_FIELD_NUMBER: _ClassVar[int]
+    MATCH_INDEX_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_TERM_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_INDEX_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_FIELD_NUMBER: _ClassVar[int]
     kind: RaftMessageKind
     to: int
     sender: int
@@ -153,4 +158,9 @@ class RaftMessage(_message.Message):
     reject: bool
     reject_hint: int
     context: bytes
-    def __init__(self, kind: _Optional[_Union[RaftMessageKind, str]] = ..., to: _Optional[int] = ..., sender: _Optional[int] = ..., term: _Optional[int] = ..., log_term: _Optional[int] = ..., index: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[RaftEntry, _Mapping]]] = ..., commit: _Optional[int] = ..., vote: _Optional[int] = ..., snapshot: _Optional[_Union[RaftSnapshot, _Mapping]] = ..., reject: _Optional[bool] = ..., reject_hint: _Optional[int] = ..., context: _Optional[bytes] = ...) -> None: ...
+    match_term: int
+    match_index: int
+    floor_term: int
+    floor_index: int
+    applied: int
+    def __init__(self, kind: _Optional[_Union[RaftMessageKind, str]] = ..., to: _Optional[int] = ..., sender: _Optional[int] = ..., term: _Optional[int] = ..., log_term: _Optional[int] = ..., index: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[RaftEntry, _Mapping]]] = ..., commit: _Optional[int] = ..., vote: _Optional[int] = ..., snapshot: _Optional[_Union[RaftSnapshot, _Mapping]] = ..., reject: _Optional[bool] = ..., reject_hint: _Optional[int] = ..., context: _Optional[bytes] = ..., match_term: _Optional[int] = ..., match_index: _Optional[int] = ..., floor_term: _Optional[int] = ..., floor_index: _Optional[int] = ..., applied: _Optional[int] = ...) -> None: ...

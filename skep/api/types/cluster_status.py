@@ -6,8 +6,10 @@ from msgspec import Struct, field
 
 
 class ManagerReport(Struct, frozen=True, kw_only=True):
-    """The status of one manager. If it is unreachable, the numbers are 0 and `Error` says why.
+    """The status of one manager. If it does not answer, the numbers are 0.
 
+    IsReachable:  it answers, and applies the log; if not, `Error` says why.
+    IsStalled:  it answers, but does not apply the log.
     Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that this manager can read.
     AutoUnlockError:  why this manager might not unlock itself after its next restart.
@@ -38,6 +40,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     IsLinkSaturated: bool = False
     DeposedSecondsAgo: list[float] = field(default_factory=list)
     IsDiskHung: bool = False
+    IsStalled: bool = False
     Error: str = ""
 
 

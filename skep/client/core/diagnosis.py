@@ -45,6 +45,7 @@ class MemberStatusView(Struct, frozen=True):
 
     Hostname: str
     IsReachable: bool
+    IsStalled: bool = False
     Address: str = ""
     AutoUnlockError: str = ""
     Error: str = ""
@@ -80,7 +81,7 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
     """Report unreachable managers, failures of automatic unlocking, and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
-        + (_OPEN_PORT_HINT + member.Address if member.Address else "")
+        + (_OPEN_PORT_HINT + member.Address if member.Address and not member.IsStalled else "")
         for member in cluster.Members
         if not member.IsReachable
     ]

@@ -89,7 +89,7 @@ async def test_hung_disk_has_its_database_and_its_lost_vote_as_effects(cluster):
     (cause,) = [finding for finding in problems if finding.IsCause]
     effects = {(f.Name, f.Reason) for f in problems if f.NodeID == cause.NodeID}
     assert cause.Reason == "disk-hung"
-    assert effects >= {(DATABASE, "tasks-unknown"), ("", "manager-unreachable")}
+    assert effects >= {(DATABASE, "tasks-unknown"), ("", "quorum-at-risk")}
 
 
 @simulated(managers=1, workers=1)

@@ -14,6 +14,7 @@ from tests.sim.schedule.faults import Faults
 from tests.sim.schedule.machine import MachineState
 from tests.sim.schedule.member import Member
 from tests.sim.schedule.network import Network
+from tests.sim.schedule.old_disks import OldDisks
 from tests.sim.schedule.oracle import InvariantViolation, Oracle
 from tests.sim.schedule.plan import Plan
 
@@ -36,6 +37,7 @@ class Cluster:
         self._next_tick: dict[int, int] = {}
         self._period: dict[int, int] = {}
         self._faults = Faults(self._random, plan, self._network, self._members)
+        self.old_disks = OldDisks(self._random, self._network, self.oracle, self._members)
         self._clients = Clients(
             self._random, plan.probabilities, self.oracle, lambda: self._add(None)
         )
@@ -49,6 +51,8 @@ class Cluster:
         """Run the plan, then end the faults. Errors: InvariantViolation, AssertionError."""
         for _ in range(self._plan.units):
             self._faults.inject()
+            if (chance := self._plan.probabilities.old_disk) and self._random.random() < chance:
+                self.old_disks.strike()
             up = [member for member in self._members.values() if member.is_up]
             if up:
                 self._clients.send_requests(up)

@@ -101,6 +101,14 @@ class Disk:
         assert not self._pending, "read only after a crash"
         return copy_log(self._durable)
 
+    def copy(self) -> MemoryLog:
+        """Return the durable content."""
+        return copy_log(self._durable)
+
+    def replace(self, content: MemoryLog) -> None:
+        """Go back to a copy, after a crash."""
+        self._durable = copy_log(content)
+
     def _keep(self, count: int) -> None:
         for write in self._pending[:count]:
             apply_write(self._durable, write)

@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
 
+from msgspec.structs import replace
+
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import MessageRefused, ProposalDropped
 from manager.raft.core.messages import (
@@ -213,10 +215,7 @@ class Member:
     def _append_one(self, raft: Raft) -> None:
         """Write the next message, or sync the written one and then respond."""
         message = self._appends[0]
-        hard_state = None
-        if message.term:
-            hard_state = HardState(message.term, self._stored_vote(message.vote), message.commit)
-        write = Write(hard_state, message.snapshot, message.entries)
+        write = Write(self._to_stored(message.get_hard_state()), message.snapshot, message.entries)
         if not self._is_written:
             self._is_written = True
             self.disk.write(write)
@@ -248,16 +247,13 @@ class Member:
 
     # --- shared by both
 
-    def _stored_vote(self, vote: int) -> int:
-        return vote if self.driver.persists_votes else 0
+    def _to_stored(self, hard_state: HardState | None) -> HardState | None:
+        is_complete = hard_state is None or self.driver.persists_votes
+        return hard_state if is_complete else replace(hard_state, vote=0)
 
     def _record_ready(self, ready: Ready) -> Write:
         """Report a Ready to the oracle; return the write that it needs."""
-        hard_state = ready.hard_state
-        if hard_state is not None:
-            hard_state = HardState(
-                hard_state.term, self._stored_vote(hard_state.vote), hard_state.commit
-            )
+        hard_state = self._to_stored(ready.hard_state)
         write = Write(hard_state, ready.snapshot, ready.entries)
         apply_write(self._view, write)
         self._oracle.check_written(self._view, ready.entries)

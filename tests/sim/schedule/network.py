@@ -57,6 +57,10 @@ class Network:
             messages.append(heapq.heappop(self._in_flight)[2])
         return messages
 
+    def drop_messages_from(self, sender: int) -> None:
+        """Lose a member's messages in flight, as the boot of its machine does."""
+        self._in_flight = sorted(item for item in self._in_flight if item[2].sender != sender)
+
     def reaches(self, message: Message) -> bool:
         """Return whether a message reaches its receiver: the link may have been cut meanwhile."""
         return (message.sender, message.to) not in self.cut

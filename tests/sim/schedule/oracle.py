@@ -47,12 +47,18 @@ class Oracle:
         self._confs: dict[int, ConfState] = {}
         self._votes: dict[tuple[int, int], int] = {}
         self._terms: dict[int, int] = {}
+        self._forgettable_terms: dict[int, int] = {}
         self.acknowledged: set[bytes] = set()
 
     @property
     def last_committed(self) -> int:
         """The highest index that any member has committed."""
         return max(self._committed, default=self._first)
+
+    @property
+    def last_term(self) -> int:
+        """The highest term that a member has bound itself to."""
+        return max([*self._terms.values(), *self._leaders], default=0)
 
     @property
     def history(self) -> bytes:
@@ -73,6 +79,11 @@ class Oracle:
         self._terms[sender] = max(term, self._terms.get(sender, 0))
         if message.kind is MessageKind.VOTE_REPLY and not message.reject:
             self._vote(sender, term, message.to)
+
+    def record_old_disk(self, member: int) -> None:
+        """Let a member forget its terms and votes so far. It must still not vote twice."""
+        self._forgettable_terms[member] = self.last_term
+        self._terms.pop(member, None)
 
     def _vote(self, voter: int, term: int, candidate: int) -> None:
         before = self._votes.setdefault((voter, term), candidate)
@@ -97,7 +108,7 @@ class Oracle:
         sent_term = self._terms.get(member, 0)
         _require(hard_state.term >= sent_term, f"{member} forgot term {sent_term}")
         voted = self._votes.get((member, hard_state.term))
-        if voted is not None:
+        if voted is not None and hard_state.term > self._forgettable_terms.get(member, 0):
             _require(hard_state.vote == voted, f"{member} forgot its vote in {hard_state.term}")
 
     def check_leader(self, member: int, term: int, log: MemoryLog) -> None:

@@ -25,6 +25,7 @@ class Probabilities:
     storm: float = 0.002
     retiming: float = 0.0
     contact: float = 0.0
+    old_disk: float = 0.0
 
 
 _OPTIONAL_EVENTS = ("change", "crash", "partition", "storm", "disk_failure", "transfer")
@@ -50,10 +51,11 @@ def plan_for_seed(seed: int) -> Plan:
         keep_entries=random.choice([0, 3, 10]),
     )
     disabled = {name: 0.0 for name in _OPTIONAL_EVENTS if random.random() < 0.25}
+    chances = Probabilities(retiming=0.002, contact=0.02, old_disk=0.02 * (seed % 2))
     return Plan(
         members=random.choice([1, 2, 3, 3, 3, 4, 5, 5]),
         driver=driver,
-        probabilities=replace(Probabilities(), **disabled, retiming=0.002, contact=0.02),
+        probabilities=replace(chances, **disabled),
     )
 
 

@@ -51,27 +51,34 @@ _JOIN_TIME_NS: Final = 30 * SECOND_NS
 
 
 class Voter(Struct, frozen=True):
-    """A manager that counts towards the quorum."""
+    """A manager with a vote. A stalled one answers, but counts as unreachable."""
 
     name: str
     is_reachable: bool
     address: str = ""
     node_id: str = ""
     commit_index: int = 0
+    is_stalled: bool = False
 
 
 def check_quorum(
     voters: Sequence[Voter], partition_message: str = "", *, has_leader: bool
 ) -> Iterator[Finding]:
-    """Report a missing leader, and managers that do not respond.
+    """Report a missing leader, and managers that do not respond or do not apply the log.
 
     `partition_message` is set if this manager is partitioned from the leader, and explains why.
     """
     unreachable = [voter.name for voter in voters if not voter.is_reachable]
     reachable, quorum = len(voters) - len(unreachable), len(voters) // 2 + 1
-    summary = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
-    summary += f"; unreachable: {join_names(unreachable)}" if unreachable else ""
-    if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
+    stalled = [voter.name for voter in voters if voter.is_stalled]
+    silent = [voter for voter in voters if not voter.is_reachable and not voter.is_stalled]
+    verb = "work" if stalled else "respond"
+    summary = f"{reachable} of {len(voters)} managers {verb}, and a quorum is {quorum}"
+    if stalled:
+        summary += f"; answering, but applying no changes: {join_names(stalled)}"
+    if silent:
+        summary += f"; unreachable: {join_names([voter.name for voter in silent])}"
+    if addresses := [voter.address for voter in silent if voter.address]:
         summary += f"; start their daemons, or open TCP to {join_names(addresses)}"
     command = "skep cluster status"
     lost_id = next((voter.node_id for voter in voters if not voter.is_reachable), "")
@@ -79,7 +86,8 @@ def check_quorum(
     if partition_message:
         yield _CLUSTER.report(Level.ERROR, "leader-unreachable", partition_message, command)
     elif not has_leader or reachable < quorum:
-        remedy = _advise_on_lost_quorum(voters) if 0 < reachable < quorum else ""
+        is_lost = reachable > 0 and len(voters) - len(silent) < quorum
+        remedy = _advise_on_lost_quorum(voters) if is_lost else ""
         yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command, remedy)
     elif unreachable and reachable == quorum:
         message = f"one more failure loses the quorum: {summary}"

@@ -26,10 +26,6 @@ def check_manager_disks(
             )
             subject = FindingSubject("cluster", node_id=node_id)
             yield subject.report(Level.ERROR, "leader-cannot-write", message, command)
-        else:
-            message = f"{name} does not count towards the quorum while its disk hangs"
-            subject = FindingSubject("cluster", node_id=node_id)
-            yield subject.report(Level.WARNING, "manager-unreachable", message, command)
         report = reports.get(node_id)
         if report is None or all(problem.reason != DISK_HUNG for problem in report.problems):
             message = (

@@ -50,12 +50,13 @@ def _show_status(args: argparse.Namespace) -> None:
 
 def _format_row(member: dict[str, Any]) -> Sequence[str]:
     state = "leader" if member["IsLeader"] else "voter" if member["IsVoter"] else "learner"
+    is_stalled = member.get("IsStalled")
     if not member["IsReachable"]:
-        state = colored(f"{state}, unreachable", "red")
+        state = colored(f"{state}, {'stalled' if is_stalled else 'unreachable'}", "red")
     elif member.get("IsOverloaded"):
         state = colored(f"{state}, overloaded", "yellow")
     columns = ("CommitIndex", "AppliedIndex", "Lag", "Version")
-    cells = [str(member[name]) if member["IsReachable"] else "-" for name in columns]
+    cells = [str(member[name]) if member["IsReachable"] or is_stalled else "-" for name in columns]
     return (member["NodeID"], member["Hostname"], member["Address"], state, *cells)
 
 

@@ -447,6 +447,7 @@ export interface ManagerReport {
   IsLinkSaturated: boolean;
   DeposedSecondsAgo: Array<number>;
   IsDiskHung: boolean;
+  IsStalled: boolean;
   Error: string;
 }
 
