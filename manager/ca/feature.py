@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from manager.ca.dates import renew_postdated_certificates
 from manager.ca.expire_join_tokens import JoinTokenLoop
 from manager.ca.issuer import Issuer
-from manager.ca.postdated import renew_postdated_certificates
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.feature import FeatureEnv, ManagerFeature
 from manager.loops.term import Term

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from manager.ca.core.signer import find_external_cas, get_signer, trusted_roots
 from manager.ca.core.tokens import verify_join_token
+from manager.ca.dates import compute_min_validity_ns
 from manager.ca.issuer import ExternalIssuer, Issuer
-from manager.ca.postdated import compute_min_validity_ns
 from manager.nodes.core.roles import choose_certificate_role
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv

@@ -13,8 +13,8 @@ import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
+from manager.ca.dates import PostdatedNodes, backdate_credentials, is_postdated
 from manager.ca.issuer import Issuer
-from manager.ca.postdated import PostdatedNodes, backdate_credentials, is_postdated
 from manager.server.rpc_auth import AuthInterceptor
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from manager.ca.local_issuer import LocalIssuer
-from manager.ca.postdated import PostdatedNodes
+from manager.ca.dates import PostdatedNodes
 from manager.state.core.query import Rows
 from tests.fakes.small_cluster import small_cluster, worker_node
 from tests.support.authority import DAY
