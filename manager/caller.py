@@ -8,7 +8,16 @@ from msgspec import Struct
 
 from skep.pki.certificates import Identity
 
+
+class CallerCertificate(Struct, frozen=True, gc=False):
+    """The client's key, and whether its certificate has expired, so that it may only renew it."""
+
+    key_digest: str
+    is_expired: bool
+
+
 current_caller: ContextVar[Identity] = ContextVar("caller")
+current_certificate: ContextVar[CallerCertificate] = ContextVar("certificate")
 
 
 class Caller(Struct, frozen=True, gc=False):
@@ -16,6 +25,7 @@ class Caller(Struct, frozen=True, gc=False):
 
     node_id: str
     host: str = ""
+    key_digest: str = ""
 
 
 def caller() -> Identity:

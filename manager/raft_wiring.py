@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from manager.adapters import ManagerAdapters
+from manager.ca.dates import RedatedCredentials
+from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import Issuer
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
@@ -87,7 +89,7 @@ def create_core(
     load = LoadMonitor(clock)
     metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))
     client = ManagerClient(open_channel)
-    tls = TlsState(
+    tls: TlsState = TlsState(
         bootstrapped.identity,
         credentials,
         state,
@@ -95,7 +97,7 @@ def create_core(
         client.reset,
         adapters.prepare_channels,
         clock,
-        issuer,
+        RedatedCredentials(issuer, CfsslIssuer(lambda: tls.credentials), clock),
     )
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
     consensus: RaftNode = _create_raft_node(

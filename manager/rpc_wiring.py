@@ -52,6 +52,7 @@ def add_rpc_methods(
             env,
             consensus,
             GrpcLeaderCA(lambda: core.tls.credentials, core.adapters.prepare_channels),
+            core.store.clock,
         ),
     }
     for name, servicer in services.items():

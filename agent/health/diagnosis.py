@@ -38,6 +38,7 @@ class DiagnosisEnv:
     check_port:         raises SkepError unless host:port accepts a connection.
     session_error:      why the node has no session with the leader, or "" if it has one.
     is_refused:         the managers refuse the node, as after its removal.
+    remedy:             what the operator must do about that.
     """
 
     health: HealthMonitor
@@ -47,6 +48,7 @@ class DiagnosisEnv:
     check_port: Callable[[str], Awaitable[None]]
     session_error: str
     is_refused: bool
+    remedy: str = ""
 
 
 async def diagnose_node(
@@ -63,6 +65,7 @@ async def diagnose_node(
         check_port=link.check_port,
         session_error="" if is_connected else link.last_error,
         is_refused=link.is_refused,
+        remedy=node.remedy if link.is_refused else "",
     )
     problems = await diagnose(env, should_probe_paths=should_probe_paths)
     if env.is_refused:
@@ -82,7 +85,7 @@ async def diagnose(env: DiagnosisEnv, *, should_probe_paths: bool) -> list[NodeP
     problems = [problem for check in checks for problem in check.result()]
     if env.session_error:
         message = f"it has no session with the leader, and gets no changes: {env.session_error}"
-        problems.append(NodeProblem(reason="no-session", message=message))
+        problems.append(NodeProblem(reason="no-session", message=message, remedy=env.remedy))
     if env.is_refused:  # the other nodes shut it out, so no open port would repair its tunnels
         return [*problems, *report.problems]
     return [

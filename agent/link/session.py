@@ -47,9 +47,11 @@ from protos.skep.v1.dispatcher_pb2 import (
     PauseRequest,
     PingRequest,
 )
+from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from skep.api.swarm_errors import NoLeader
 from skep.pki.channels import Credentials
+from skep.pki.errors import CertificateExpired
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
@@ -220,7 +222,7 @@ class ManagerSession:
                 elif is_presumed_leader and self._is_leader_probably_busy(started_s):
                     leader_address = address
                 redirects, referrer = 0, ""
-                await self._back_off(_classify_failure(error), self._env.clock.now_s() - started_s)
+                await self._back_off_after(error, self._env.clock.now_s() - started_s)
                 continue
             if redirect is None:
                 # The agent ended the session on purpose; the same manager is still the leader.
@@ -514,8 +516,15 @@ class ManagerSession:
             log.warning("session.failed", manager=address, error=error.message)
         if isinstance(error, NotFound):
             self._session_id = ""
-        is_refusal = isinstance(error, Forbidden | Unauthenticated | NotFound)
-        self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
+        self._env.on_session_lost(RemovedFromSwarm(error.message) if _is_removal(error) else error)
+
+    async def _back_off_after(self, error: SkepError, attempt_s: float) -> None:
+        """Wait before the next attempt; a renewal ends the wait after an expiry."""
+        back_off = self._back_off(_classify_failure(error), attempt_s)
+        if isinstance(error, CertificateExpired):
+            await wait_first(back_off, self._env.credentials_changed(self._env.credentials()))
+        else:
+            await back_off
 
     async def _back_off(
         self,
@@ -531,6 +540,15 @@ class ManagerSession:
         if failure is RegistrationFailure.UNREACHABLE:
             delay_s = max(delay_s - attempt_s, 0.0)
         await self._env.clock.sleep(delay_s + window_s * self._env.random())
+
+
+def _is_removal(error: SkepError) -> bool:
+    """Return whether the managers no longer know the node.
+
+    That is not so if only its session has ended, or its certificate has expired.
+    """
+    is_refusal = isinstance(error, Forbidden | Unauthenticated | NoSuchNode)
+    return is_refusal and not isinstance(error, CertificateExpired)
 
 
 def _classify_failure(error: SkepError) -> RegistrationFailure:

@@ -25,7 +25,7 @@ from agent.swarm.ports.certificates import (
     NodeCertificateStore,
 )
 from skep.api.errors import Internal, SkepError, Unavailable
-from skep.api.swarm_errors import DamagedState
+from skep.api.swarm_errors import AlreadyInSwarm, DamagedState, SwarmLocked
 from skep.api.types.nodes import NodeRole, TLSInfo
 from skep.pki.certificates import (
     CertificateRole,
@@ -37,13 +37,14 @@ from skep.pki.certificates import (
     new_csr,
     parse_identity,
     tls_info,
+    to_der,
     to_pem,
 )
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate, UnusableKey
 from skep.pki.keyring import KEY_FILE, unwrap
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
-from skep.pki.tokens import parse_join_token, parse_unlock_key
+from skep.pki.tokens import parse_join_token, parse_unlock_key, root_digest
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock, read_datetime
 from skep.process.notifier import Notifier
@@ -88,6 +89,7 @@ class NodeCertificates:
         self._renewal_requested = asyncio.Event()
         self._write_lock = asyncio.Lock()
         self._has_unsaved_roots = False
+        self.renewal_error: SkepError | None = None
 
     @property
     def node_id(self) -> str:
@@ -166,6 +168,20 @@ class NodeCertificates:
             group.create_task(self._renewal_loop(managers), name="certificate.renew")
             group.create_task(self._encryption_loop(), name="certificate.seal")
 
+    async def renew_with_token(self, remotes: Sequence[str], token: str) -> None:
+        """Renew an expired certificate that the managers renew only with a join token.
+
+        Errors:  AlreadyInSwarm for another swarm's token; otherwise as `join`, and SwarmLocked.
+        """
+        join_token = parse_join_token(token)
+        if self._credentials is None:
+            raise SwarmLocked
+        digests = (root_digest(to_der(root)) for root in load_chain(self._credentials.roots))
+        if join_token.root_digest not in digests:
+            raise AlreadyInSwarm
+        await self._renew(remotes, join_token.text())
+        log.info("certificate.renewed", node_id=self.node_id, role=self.role)
+
     def request_renewal(self) -> None:
         """Trigger an immediate renewal, for example after a role change or a CA rotation."""
         self._renewal_requested.set()
@@ -241,8 +257,9 @@ class NodeCertificates:
             was_requested = self._renewal_requested.is_set()
             self._renewal_requested.clear()
             try:
-                await self._renew(managers)
+                await self._renew(managers())
             except SkepError as error:
+                self.renewal_error = error
                 failures += 1
                 wait_s = _BACKOFF.delay_s(failures, self._random())
                 log.warning("certificate.not_renewed", error=error.message, again_in_s=wait_s)
@@ -265,16 +282,16 @@ class NodeCertificates:
         is_due = not valid_from <= read_datetime(self._clock) < self._certificate.renew_at
         return is_due or self._renewal_requested.is_set()
 
-    async def _renew(self, managers: ManagerAddresses) -> None:
+    async def _renew(self, addresses: Sequence[str], token: str = "") -> None:
         credentials = self._credentials
         assert credentials is not None
         private_key = new_key()
         csr = new_csr(private_key)
 
         async def call_ca(address: str) -> CertificateResponse:
-            return await self._ca.renew(address, credentials, csr)
+            return await self._ca.renew(address, credentials, csr, token)
 
-        await self._install(await _try_addresses(managers(), call_ca), key_to_pem(private_key))
+        await self._install(await _try_addresses(addresses, call_ca), key_to_pem(private_key))
 
     async def _install(self, response: CertificateResponse, key: bytes) -> None:
         """Verify an issued certificate, store it, and start using it. Errors: BadCertificate."""
@@ -293,7 +310,7 @@ class NodeCertificates:
             # A worker has no manager that could provide the passphrase after a crash.
             await self._store.replace(credentials, self._passphrase if is_manager else None)
             self._set_public_certificate(response.roots, response.chain)
-            self._credentials = credentials
+            self._credentials, self.renewal_error = credentials, None
         self._changed.notify()
 
     async def _encryption_loop(self) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 
@@ -15,7 +15,7 @@ from agent.swarm.node import SwarmNode
 from agent.swarm.ports.certificates import SourceAddress
 from agent.swarm.ports.manager import LocalManagerClient, ManagerArguments
 from agent.swarm.ports.node_file import NodeFile
-from skep.api.errors import Internal
+from skep.api.errors import Internal, Unavailable
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription
@@ -24,11 +24,22 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
 
+class MembershipBusy(Unavailable):
+    """Another change of the node's membership has not ended."""
+
+    def __init__(self, command: str, timeout_s: float) -> None:
+        super().__init__(
+            f"{command or 'a start of the node'} has not ended within {timeout_s:g} s, so nothing "
+            "was changed: `docker info` shows the node's state; try again afterwards"
+        )
+
+
 class SwarmMembership:
     """Holds the node while this machine is in a swarm. Take `lock` to change the membership."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
+        self._command = ""
         # Held while a restore reads a repository, which is too long to hold `lock`.
         self.restore_lock = asyncio.Lock()
         self.node: SwarmNode | None = None
@@ -38,6 +49,21 @@ class SwarmMembership:
         self._replaced = Notifier()
         self._failure = ""
         self._has_failed = asyncio.Event()
+
+    @asynccontextmanager
+    async def change(self, command: str, timeout_s: float) -> AsyncIterator[None]:
+        """Hold `lock` for a user's command. Errors: MembershipBusy."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self.lock.acquire()
+        except TimeoutError as error:
+            raise MembershipBusy(self._command, timeout_s) from error
+        self._command = command
+        try:
+            yield
+        finally:
+            self._command = ""
+            self.lock.release()
 
     def record_failure(self, reason: str) -> None:
         """Record that a vital part of the running node has ended."""
@@ -100,8 +126,8 @@ class SwarmEnv:
                          and the swarm's other resources; failures are logged.
     prestart_manager:    a context manager that starts a manager process early, for the node to use.
     join_timeout_s:      how long a client waits for a join.
-    manager_timeout_s:   how long a client waits for a new swarm's first session, or for a response
-                         from the local manager.
+    manager_timeout_s:   how long a client waits for a new swarm's first session, for a response
+                         from the local manager, or for another command's end.
     recovery_timeout_s:  how long a client waits until a manager has started and read its state.
     """
 

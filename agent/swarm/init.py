@@ -70,7 +70,7 @@ async def init(
     Errors:  AlreadyInSwarm, BadAddress and others; ManagerFailed if the manager rejects the spec or
              exits; InitTimedOut. A failed init leaves no state behind.
     """
-    async with env.membership.lock:
+    async with env.membership.change("an init", env.manager_timeout_s):
         current_node = env.membership.node
         if current_node is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
@@ -153,7 +153,7 @@ async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: Save
         state = msgspec.structs.replace(state, data_path=old.data_path, sources=sources)
     try:
         node = await _restart_node(env, state, ResumeSwarm(force_new_cluster=True))
-        await _wait_ready(env, node, env.recovery_timeout_s)
+        await _wait_ready(env, node, env.manager_timeout_s)
     except BaseException:
         await run_to_completion(_restart_node(env, current_node.state, ResumeSwarm()))
         raise

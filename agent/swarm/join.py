@@ -27,15 +27,20 @@ log = structlog.get_logger(__name__)
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
     """Join a swarm. Return once this node is a member and, if it is a manager, ready to serve.
 
+    A member whose certificate has expired only renews it, and keeps its id, role and addresses.
     Errors:  AlreadyInSwarm, BadAddress, BehindNat, InvalidArgument, or a rejection by the
              managers, all of which leave no state behind; JoinTimedOut, after which the join
              continues in the background.
     """
-    async with env.membership.lock:
-        if env.membership.node is not None:
+    async with env.membership.change("a join", env.manager_timeout_s):
+        node = env.membership.node
+        if node is not None and not node.status.is_expired:
             raise AlreadyInSwarm
         _validate(request)
         remotes = tuple(map(parse_remote_address, request.RemoteAddrs))
+        if node is not None:
+            await node.certificates.renew_with_token(remotes, request.JoinToken)
+            return
         host_interfaces = await env.host_interfaces()
         advertise, source = request.AdvertiseAddr, await env.find_source_address(remotes)
         if not advertise and not host_interfaces.default_advertise:

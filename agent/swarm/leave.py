@@ -32,7 +32,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
 
     Errors:  NotInSwarm. Without `force`: CannotLeaveWhileLocked, or the manager's error response.
     """
-    async with env.membership.lock:
+    async with env.membership.change("a leave", env.manager_timeout_s):
         node = env.membership.node
         if node is None:
             if not env.membership.error:

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import assert_never
@@ -38,13 +39,15 @@ from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier
 from skep.api.addresses import local_address
-from skep.api.errors import Internal, SkepError, Unavailable
+from skep.api.errors import Forbidden, Internal, SkepError, Unavailable
 from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
 from skep.api.swarm_errors import DamagedState
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.pki.channels import Credentials
+from skep.pki.errors import CertificateExpired, RenewalNeedsToken, RootExpired
+from skep.pki.handshake_errors import ExpiredManager
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.components import Components
@@ -122,6 +125,7 @@ class SwarmNode:
         self._fatal_error = ""
         self._has_damaged_identity = False
         self._session_error = ""
+        self._is_handshake_refused = False
         self._is_refused = False
         self._status_deadline_s = 0.0
         self._announced_role: NodeRole | None = None
@@ -215,16 +219,35 @@ class SwarmNode:
     def _find_fault(self) -> NodeFault | None:
         if self._has_damaged_identity:
             return NodeFault.IDENTITY
-        if self._is_refused:
+        refusal = self._env.certificates.renewal_error if self._expiry_error else None
+        if isinstance(refusal, RenewalNeedsToken):
+            return NodeFault.EXPIRED
+        if self._is_refused or isinstance(refusal, Forbidden):
             return NodeFault.REMOVED
         return NodeFault.MANAGER_STATE if self._manager.status.has_unusable_state else None
 
     @property
     def error_message(self) -> str:
         """The error that keeps the node from opening a session or accepting tasks; "" if none."""
+        if self._expiry_error:
+            return self._expiry_error
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
         return self._features.error_message
+
+    @property
+    def _expiry_error(self) -> str:
+        certificates = self._env.certificates
+        if not certificates.is_expired:
+            return ""
+        expiry = datetime.fromtimestamp(certificates.expiry_s, UTC)
+        cause = "it is being renewed"
+        if isinstance(error := certificates.renewal_error, Unavailable):
+            # The session's handshake tells more than a closed connection does.
+            cause = self._session_error if self._is_handshake_refused else error.message
+        elif error is not None:
+            cause = error.message
+        return f"this node's certificate expired at {expiry:%F %T} UTC: {cause}"
 
     @property
     def has_host_state(self) -> bool:
@@ -262,9 +285,9 @@ class SwarmNode:
         others = [
             manager.address for manager in self.state.managers if manager.node_id != self.node_id
         ]
-        return LinkStatus(
-            others, self._session_error, self._is_refused, self._env.connector.check_port
-        )
+        is_refused = self._is_refused or bool(self._expiry_error)
+        error = self._expiry_error or self._session_error
+        return LinkStatus(others, error, is_refused, self._env.connector.check_port)
 
     def list_problems(self) -> list[NodeProblem]:
         """Return warnings for a relayed link, and for the daemon's loops that have failed."""
@@ -344,7 +367,8 @@ class SwarmNode:
         return status.is_worker
 
     def _needs_operator(self) -> bool:
-        return bool(self.status.error) or self.status.manager is ManagerPhase.LOCKED
+        status = self.status
+        return bool(status.error or status.fault) or status.manager is ManagerPhase.LOCKED
 
     def _is_ready_or_stopped(self) -> bool:
         if self._task is None or self._task.done():
@@ -555,6 +579,9 @@ class SwarmNode:
 
     def _on_session_lost(self, error: SkepError) -> None:
         self._session_error = error.message
+        self._is_handshake_refused = isinstance(error, ExpiredManager | RootExpired)
+        if isinstance(error, CertificateExpired) and not self._env.certificates.is_expired:
+            self._env.certificates.request_renewal()  # it tells the leader that the clocks differ
         self._is_refused = isinstance(error, RemovedFromSwarm)
         self._membership_error = error.message if self._is_refused else ""
         self._changed.notify()

@@ -83,7 +83,7 @@ async def _resume_backup(env: SwarmEnv, backup: Path) -> str:
     """Become the node that left, with its id and so with its homes."""
     await env.file.check_backup(backup)
     await _leave_unusable_swarm(env)
-    async with env.membership.lock:
+    async with env.membership.change("a restore", env.manager_timeout_s):
         if env.membership.node is not None:
             raise AlreadyInSwarm
         await env.file.restore_backup(backup)

@@ -25,7 +25,7 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
     Errors:  SwarmNotLocked; InvalidUnlockKey; NotManager or a similar error if no local manager is
              running.
     """
-    async with env.membership.lock:
+    async with env.membership.change("an unlock", env.manager_timeout_s):
         node = env.membership.node
         if node is None:
             raise NotManager

@@ -88,11 +88,7 @@ class NotAMember(Forbidden):
     """The certificate's node does not belong to the cluster, or was removed."""
 
     def __init__(self, node_id: str) -> None:
-        super().__init__(
-            f"node {node_id} is not a member of this cluster any more: let it leave the swarm "
-            "(`skep node rm USER@HOST` on your computer, or `docker swarm leave --force` on that "
-            "node) and join again"
-        )
+        super().__init__(f"node {node_id} is not a member of this cluster any more")
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,12 +45,12 @@ class Issuer(Protocol):
 
         Only the CSR's public key is used. The certificate is backdated by an hour to allow for
         clock skew, and expires no later than its root.
-        Errors:  BadSigningRequest.
+        Errors:  BadSigningRequest, RootExpired.
         """
         ...
 
-    def backdate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
-        """Return a chain with the same identity, key and expiry that is already valid at `now`."""
+    def redate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
+        """Return a chain with the same identity and key, whose dates include `now` and a day."""
         ...
 
     def digest(self, certificate: str) -> str:

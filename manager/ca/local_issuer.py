@@ -30,7 +30,7 @@ from skep.pki.certificates import (
     to_pem,
     verify_csr,
 )
-from skep.pki.errors import BadCertificate
+from skep.pki.errors import BadCertificate, RootExpired
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.tokens import new_join_token, root_digest
 
@@ -41,6 +41,7 @@ _BACKDATE = timedelta(hours=1)
 _ROOT_VALIDITY = timedelta(days=20 * 365)
 _MIN_ROOT_VALIDITY = timedelta(days=365)
 _MIN_VALIDITY = timedelta(hours=1)
+_REDATED_VALIDITY = timedelta(days=1)
 _NS_PER_US = 1000
 
 
@@ -101,6 +102,8 @@ class LocalIssuer:
         root = load_certificate(signer.certificate.encode())
         key = verify_csr(csr)
         now = self._now()
+        if root.not_valid_after_utc < now:
+            raise RootExpired(root.not_valid_after_utc)
         validity = max(timedelta(microseconds=validity_ns // _NS_PER_US), _MIN_VALIDITY)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.role is CertificateRole.MANAGER:
@@ -117,12 +120,15 @@ class LocalIssuer:
         )
         return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
 
-    def backdate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
-        """Return a chain with the same identity, key and expiry that is already valid at `now`."""
+    def redate(self, signer: SigningCa, chain: bytes, now: datetime) -> bytes:
+        """Return a chain with the same identity and key, whose dates include `now` and a day.
+
+        An earlier start stays, since a later one would be taken for a promotion.
+        """
         leaf, root = load_certificate(chain), load_certificate(signer.certificate.encode())
-        builder = create_builder(
-            leaf.subject, leaf.public_key(), now - _BACKDATE, leaf.not_valid_after_utc
-        )
+        start = min(leaf.not_valid_before_utc, now - _BACKDATE)
+        expiry = max(leaf.not_valid_after_utc, now + _REDATED_VALIDITY)
+        builder = create_builder(leaf.subject, leaf.public_key(), start, expiry)
         for extension in leaf.extensions:
             if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
                 builder = builder.add_extension(extension.value, extension.critical)

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from typing import Protocol
 
+import structlog
+
+from manager.ca.core.expired import check_expired_renewal
 from manager.ca.core.tokens import verify_join_token
 from manager.ca.issue import (
     CaEnv,
     NodeCertificateChain,
+    NotAMember,
     admit_node,
     get_certificate_status,
     renew_certificate,
     roots_pem,
 )
-from manager.caller import caller
+from manager.caller import caller, current_certificate
 from manager.raft.leadership import Leadership
+from manager.state.cluster_clock import ClusterClock
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.refs import get_cluster
 from protos.skep.v1.ca_pb2 import (
@@ -43,6 +48,11 @@ from skep.pki.tokens import format_unlock_key
 from skep.pki.trust import JOINING_IDENTITY
 from skep.transport.server import ServerCall
 
+log = structlog.get_logger(__name__)
+
+_READING_PERIOD_S = 10.0  # a node repeats a failed renewal at least this often
+_JUDGEMENT_S = 1.5  # the leader compares the clocks every second
+
 
 class LeaderCA(Protocol):
     """Forwards requests to the leader's CA."""
@@ -60,7 +70,10 @@ class LeaderCA(Protocol):
 class CAService:
     """Runs on every manager; a follower forwards signing requests to the leader."""
 
-    def __init__(self, env: CaEnv, leadership: Leadership, leader: LeaderCA) -> None:
+    def __init__(
+        self, env: CaEnv, leadership: Leadership, leader: LeaderCA, clock: ClusterClock
+    ) -> None:
+        self._clock = clock
         self._env = env
         self._leadership = leadership
         self._leader_ca = leader
@@ -104,13 +117,17 @@ class CAService:
     ) -> IssueNodeCertificateResponse:
         """Admit a joining node, or renew a member's certificate.
 
-        Errors:  InvalidJoinToken, NotAMember, BadSigningRequest, NoLeader.
+        Errors:  InvalidJoinToken, NotAMember, RenewalNeedsToken, BadSigningRequest, NoLeader.
         """
+        if current_certificate.get().is_expired:
+            await self._check_expired_caller(request)
         requester = _identify_requester(request)
         if not self._leadership.is_leader:
             return await self._forward_to_leader(request, requester)
         csr = request.signing_request
         if requester.role is not CertificateRole.JOIN:
+            if request.time_ms:
+                await self._confirm_time(requester.node_id, request.time_ms)
             is_manager = requester.role is CertificateRole.MANAGER
             renewed = await renew_certificate(
                 self._env, csr, requester.node_id, holds_manager_certificate=is_manager
@@ -149,6 +166,29 @@ class CAService:
         """Lock this manager with the unlock key that another manager issued, or remove its lock."""
         await self._env.autolock.adopt_locally(request.kek_digest)
         return AdoptUnlockKeyResponse()
+
+    async def _check_expired_caller(self, request: IssueNodeCertificateRequest) -> None:
+        """Check a renewal here, since a leader of an older release would sign it unchecked."""
+        if request.HasField("on_behalf_of"):
+            raise Forbidden("an expired certificate may ask only for its own renewal")
+        node_id, key_digest = caller().node_id, current_certificate.get().key_digest
+        await self._leadership.read_barrier()
+        view = self._env.store.view()
+        if (node := view.nodes.get(node_id)) is None:
+            raise NotAMember(node_id)
+        check_expired_renewal(view, node, key_digest, request.token, self._env.store.now_ns())
+        log.info("certificate.expired_accepted", node_id=node_id, has_token=bool(request.token))
+
+    async def _confirm_time(self, node_id: str, time_ms: int) -> None:
+        """Count a node's clock, and give the leader a moment to judge its own by it.
+
+        Otherwise, a cluster that was off would mark its nodes down before it signed anything.
+        """
+        clock = self._clock
+        if node_id in self._env.store.view().nodes:
+            clock.record_reading(node_id, time_ms * 1_000_000, _READING_PERIOD_S)
+        if not clock.is_trusted:
+            await clock.sleep(_JUDGEMENT_S)
 
     async def _forward_to_leader(
         self, request: IssueNodeCertificateRequest, requester: Identity

@@ -25,6 +25,7 @@ from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
 from manager.state.core.leader_time import MAX_SKEW_NS, TOLERANCE_NS
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.downtimes import MAX_SILENCE_NS, has_downtimes, record_running
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
@@ -175,6 +176,10 @@ class TimeKeeper:
                     self._pending_step_ns = 0
                     term.restart_requested.set()
                 checked_schema = schema
+                is_silent = clock.now_ns() - clock.last_entry_ns > MAX_SILENCE_NS
+                if is_silent and has_downtimes(self._store.view()):
+                    with suppress(Unavailable):
+                        await self._store.update(record_running)
 
     def _is_step_due(self, step_ns: int, overdue_s: float) -> bool:
         if overdue_s < 0:

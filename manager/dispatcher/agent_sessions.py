@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
 
 import structlog
+from msgspec.structs import replace
 
 from manager.allocator.host_networks import HostNetworkRecords
 from manager.dispatcher.core.session_info import (
@@ -215,6 +216,8 @@ class AgentSessions:
     def _store_registration(
         self, node_id: str, registration: Registration, tx: Transaction
     ) -> None:
+        if tx.schema < FIELDS[Node]["session_key"]:
+            registration = replace(registration, key_digest="")
         change_nodes([node_id], lambda node: mark_ready(node, registration), tx)
         self._host_networks.record(tx, node_id, registration.host_networks)
         for change in self.registration_changes:

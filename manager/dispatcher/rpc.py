@@ -77,6 +77,7 @@ async def open_session(
         data_path_address=request.data_path_address,
         host_networks=_decode_host_networks(request),
         has_disk_fault=request.has_disk_fault,
+        key_digest=caller.key_digest,
     )
     sessions = term.get(AgentSessions)
     session_id = await sessions.admit(caller.node_id, registration)

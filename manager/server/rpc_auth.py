@@ -2,6 +2,9 @@
 
 The interceptor sees every call. The client certificate identifies the caller; the method's row in
 `protos/calls.py` lists the permitted roles. Unlisted methods are denied.
+
+The handshake ignores dates, so they are checked here. An expired certificate may only ask for its
+renewal. One that is not valid yet is accepted: this machine's clock may be the wrong one.
 """
 
 from __future__ import annotations
@@ -12,18 +15,19 @@ from typing import Protocol
 
 import structlog
 
-from manager.caller import current_caller
+from manager.caller import CallerCertificate, current_caller, current_certificate
 from manager.raft.transport.interface import NodeRemoved
 from protos.call import Callers, NotAllowed
 from protos.calls import METHODS
 from skep.pki.certificates import CertificateRole, Identity
-from skep.pki.errors import BadCertificate
+from skep.pki.errors import BadCertificate, CertificateExpired
 from skep.pki.ssl_context import get_peer_chain, get_verified_chain
 from skep.pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
 from skep.transport.server import ServerCall, ServerConnection
 
 log = structlog.get_logger(__name__)
 
+_RENEWAL_METHOD = "/skep.v1.CA/IssueNodeCertificate"
 _ROLES = {
     Callers.MANAGERS: frozenset({CertificateRole.MANAGER}),
     Callers.NODES: frozenset({CertificateRole.MANAGER, CertificateRole.WORKER}),
@@ -70,16 +74,17 @@ class AuthInterceptor:
 
         Errors:  Unauthenticated, Forbidden.
         """
-        identity, method = self._authenticate(call.connection), call.path
+        peer, method = self._verify_certificate(call.connection), call.path
+        identity, is_expired = self._identify(peer), peer.is_expired(self._now())
+        if is_expired and method != _RENEWAL_METHOD:
+            raise CertificateExpired(peer.expires)
         if identity.role not in self._methods.get(method, ()):
             log.warning("rpc.refused", method=method, node_id=identity.node_id, role=identity.role)
             raise NotAllowed(f"{identity.role} may not call {method}")
         current_caller.set(identity)
+        current_certificate.set(CallerCertificate(peer.key_digest, is_expired))
 
-    def _authenticate(self, connection: ServerConnection) -> Identity:
-        peer = self._verify_certificate(connection)
-        if peer.is_expired(self._now()):
-            raise BadCertificate("the certificate has expired")
+    def _identify(self, peer: AuthenticatedPeer) -> Identity:
         identity = peer.identity
         if identity.role is CertificateRole.JOIN:
             return identity

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from inspect import isasyncgenfunction, iscoroutinefunction
 from typing import Any
 
-from manager.caller import Caller, caller
+from manager.caller import Caller, caller, current_certificate
 from manager.feature import FeatureEnv, Handler
 from protos.call import Upload, Watch
 from skep.transport.methods import RpcMethod
@@ -27,7 +27,8 @@ def _add_handler(server: RpcServer, handler: Handler, env: FeatureEnv) -> None:
 
     def answer(request: Any, call: ServerCall) -> Any:
         owner = env.current.require() if handler.needs_leader else env
-        return respond(owner, Caller(caller().node_id, call.connection.peer_host), request)
+        host, key_digest = call.connection.peer_host, current_certificate.get().key_digest
+        return respond(owner, Caller(caller().node_id, host, key_digest), request)
 
     method = RpcMethod(
         row.path,

@@ -13,10 +13,10 @@ import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
-from manager.ca.dates import PostdatedNodes, backdate_credentials, is_postdated
-from manager.ca.issuer import Issuer
+from manager.ca.dates import RedatedCredentials
 from manager.server.rpc_auth import AuthInterceptor
 from manager.state.core.errors import LaggedBehind
+from manager.state.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
 from manager.state.directory import StateDirectory
@@ -57,18 +57,9 @@ class ServerTLS:
         """Return the configuration for a new connection."""
         return self._context
 
-    def update(
-        self, credentials: Credentials, trust: TrustStore, *, accepts_postdated: bool = False
-    ) -> None:
-        """Use this certificate and these roots from the next handshake on.
-
-        accepts_postdated:  the handshake ignores dates. `rpc_auth.py` still refuses each call with
-                            an expired certificate.
-        """
-        context = _build_context(credentials, trust)
-        if accepts_postdated:
-            context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
-        self._context = context
+    def update(self, credentials: Credentials, trust: TrustStore) -> None:
+        """Use this certificate and these roots from the next handshake on."""
+        self._context = _build_context(credentials, trust)
 
 
 def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContext:
@@ -78,6 +69,7 @@ def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContex
     """
     context = create_cluster_context(is_server=True)
     context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME  # `rpc_auth.py` checks the dates
     context.num_tickets = 0  # a resumed session would skip certificate verification
     context.load_verify_locations(cadata=trust.bundle().decode())
     load_credentials(context, replace(credentials, chain=credentials.chain + trust.roots_pem()))
@@ -88,9 +80,7 @@ class TlsState:
     """The manager's current credentials and trust store; `run` keeps them up to date.
 
     The agent renews the certificate on disk; roots and tokens come from the cluster. While that
-    certificate is not valid yet, the manager uses a backdated copy, which it does not store.
-
-    accepts_postdated:  some node's certificate is not valid yet, and it must connect to renew it.
+    certificate's dates exclude the present, the manager uses a copy with other dates.
     """
 
     def __init__(
@@ -102,17 +92,14 @@ class TlsState:
         on_change: Callable[[], Awaitable[None]],
         prepare_channels: PrepareChannels,
         clock: Clock,
-        issuer: Issuer,
+        redated: RedatedCredentials,
     ) -> None:
-        self._issuer = issuer
+        self._redated = redated
         self._prepare_channels = prepare_channels
         self._state = state
         self._store = store
         self._on_change = on_change
-        self._clock = clock
         self._credentials = self._stored_credentials = credentials
-        self._postdated = PostdatedNodes()
-        self.accepts_postdated = False
         self._loaded_version = self._file_version()
         self._trust_inputs: tuple[list[bytes], list[str]] | None = None
         self._trust = self._build_trust()
@@ -155,37 +142,21 @@ class TlsState:
         previous = self._credentials
         if version != self._loaded_version:
             try:
-                self._credentials = self._stored_credentials = await self._state.credentials()
+                self._stored_credentials = await self._state.credentials()
             except SkepError as error:
                 log.warning("certificate.unreadable", reason=error.message)
                 return
             self._loaded_version = version
-        now = read_datetime(self._clock)
-        self._credentials = self._choose_credentials(now)
+        self._credentials = await self._redated.choose(self._store.view(), self._stored_credentials)
         if is_renewed := self._credentials is not previous:
             self._open_channel = self._prepare_channels(self._credentials, [URGENT_PROTOCOL])
             log.info("certificate.taken_over")
         trust = self._build_trust()
-        has_changed = is_renewed or trust is not self._trust
-        is_backdated = self._credentials is not self._stored_credentials
-        accepts_postdated = is_backdated or bool(self._postdated.find(self._store.view(), now))
-        if has_changed or accepts_postdated != self.accepts_postdated:
-            self.accepts_postdated = accepts_postdated
-            self.tls.update(self._credentials, trust, accepts_postdated=accepts_postdated)
-        if has_changed:
+        if is_renewed or trust is not self._trust:
             self._trust = trust
+            self.tls.update(self._credentials, trust)
             self.interceptor.set_trust(trust)
             await self._on_change()
-
-    def _choose_credentials(self, now: datetime) -> Credentials:
-        stored = self._stored_credentials
-        if not is_postdated(stored, now):
-            return stored
-        if not is_postdated(self._credentials, now):
-            return self._credentials
-        if backdated := backdate_credentials(self._issuer, self._store.view(), stored, now):
-            log.warning("certificate.backdated")
-        return backdated or stored
 
     def _file_version(self) -> tuple[int, ...]:
         try:
@@ -229,15 +200,21 @@ class StoreNodeLookup:
         A newer certificate shows that this manager has missed a promotion. It must accept the node,
         which may be the leader, and so its only source of that change. A wrong clock may have
         dated either certificate, so the time of the last log entry counts too.
+
+        An unknown node is new, unless its certificate is so old that its revocation may have been
+        dropped: it is then a removed manager that has redated its certificate.
         """
         node: Node | None = self._store.view().nodes.get(node_id)
-        if node is None or node.role is not NodeRole.WORKER:
+        if node is not None and node.role is not NodeRole.WORKER:
             return False
-        if not (last := node.certificate.certificate):
-            return True
         clock, start_s = self._store.clock, valid_from.timestamp()
         now_s = clock.wall_ns() / 1e9
         latest_s = now_s + _STORED_WITHIN_S
-        if start_s > now_s or start_s + _STORED_WITHIN_S < clock.last_entry_ns / 1e9 <= latest_s:
+        last_entry_s = clock.last_entry_ns / 1e9
+        if node is None:
+            return start_s + DEFAULT_CERT_EXPIRY_NS / 1e9 < last_entry_s <= latest_s
+        if not (last := node.certificate.certificate):
+            return True
+        if start_s > now_s or start_s + _STORED_WITHIN_S < last_entry_s <= latest_s:
             return True  # it is postdated, or the log has passed the time of its promotion
         return valid_from <= load_certificate(last).not_valid_before_utc

@@ -22,6 +22,7 @@ class NodeFault(Enum):
     MANAGER_STATE = auto()  # the manager's state is damaged, or the other managers reject it
     IDENTITY = auto()  # the node is a member, but its key or certificate is unusable
     REMOVED = auto()  # the managers no longer know the node
+    EXPIRED = auto()  # the managers renew its expired certificate only with a join token
     DOWN = auto()
     NO_QUORUM = auto()  # the node is a manager, and most managers do not answer it
 
@@ -41,13 +42,15 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     has_homes: bool = True
 
 
-def describe_remedy(fault: NodeFault, node: NodeFacts) -> str:
+def describe_remedy(fault: NodeFault, node: NodeFacts) -> str:  # noqa: PLR0911 - one for each fault
     """Return what to do about a node's fault, as whole sentences."""
     match fault:
         case NodeFault.NO_QUORUM:
             return _describe_new_cluster(node)
         case NodeFault.DOWN:
             return _describe_removal(node)
+        case NodeFault.EXPIRED:
+            return _describe_renewal(node)
         case _ if node.is_only_manager:
             return _RESTORE
         case NodeFault.MANAGER_STATE:
@@ -105,6 +108,14 @@ def _list_removal_commands(node: NodeFacts) -> str:
     ref = shlex.quote(node.ref)
     demotion = f"`docker node demote {ref}` and " if node.is_manager else ""
     return f"{demotion}`docker node rm --force {ref}`"
+
+
+def _describe_renewal(node: NodeFacts) -> str:
+    role = "manager" if node.is_manager else "worker"
+    return (
+        f"To let it return, run the command that `docker swarm join-token {role}` prints on a "
+        "manager, on that node and without leaving. It keeps its id and its volumes"
+    )
 
 
 def _describe_new_node(node: NodeFacts) -> str:

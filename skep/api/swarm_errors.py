@@ -101,9 +101,7 @@ class CertificatesExpired(Unavailable):
     """The node's certificate expired while the node was down."""
 
     def __init__(self) -> None:
-        super().__init__(
-            "Swarm certificates have expired. To replace them, leave the swarm and join again."
-        )
+        super().__init__("Swarm certificates have expired. `docker info` shows their renewal.")
 
 
 class JoinTimedOut(Unavailable):

@@ -7,6 +7,7 @@ Only the public key of a CSR is used; the manager sets the subject.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -112,6 +113,17 @@ def to_pem(*certificates: x509.Certificate) -> bytes:
 def to_der(certificate: x509.Certificate) -> bytes:
     """Return a certificate as DER, the encoding used for digests."""
     return certificate.public_bytes(serialization.Encoding.DER)
+
+
+def compute_key_digest(certificate: x509.Certificate) -> str:
+    """Return a digest of a certificate's public key, in hex."""
+    key = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(key).hexdigest()
+
+
+def is_valid_at(certificate: x509.Certificate, now: datetime) -> bool:
+    """Return whether a time is within a certificate's dates."""
+    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
 def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:

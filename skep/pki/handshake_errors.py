@@ -9,14 +9,16 @@ import asyncio
 import socket
 import ssl
 from contextlib import suppress
+from datetime import UTC, datetime
 
 from skep.api.errors import SkepError, Unavailable
-from skep.pki.certificates import MANAGER_NAME
+from skep.pki.certificates import MANAGER_NAME, load_certificate, load_chain
 from skep.pki.channels import Credentials
-from skep.pki.errors import BadCertificate
+from skep.pki.errors import BadCertificate, CertificateExpired, RootExpired
 from skep.pki.ssl_context import build_client_context
 
 _X509_V_ERR_CERT_NOT_YET_VALID = 9
+_X509_V_ERR_CERT_HAS_EXPIRED = 10
 
 
 class CertificateRejected(BadCertificate):
@@ -24,7 +26,7 @@ class CertificateRejected(BadCertificate):
 
     def __init__(self, address: str) -> None:
         super().__init__(
-            f"the manager at {address} does not accept this node's certificate: it has expired, "
+            f"the manager at {address} does not accept this node's certificate: "
             "the node was removed, or the root certificate was rotated while the node was away"
         )
 
@@ -50,15 +52,34 @@ class PostdatedManager(Unavailable):
         )
 
 
+class ExpiredManager(Unavailable):
+    """The manager's certificate has expired. That is no reason to leave the swarm either."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(
+            f"the certificate of the manager at {address} has expired, or this node's clock is "
+            "ahead. A manager from release 0.6.0 on replaces it once it is unlocked, and has the "
+            "root's key or an answer of its external CA"
+        )
+
+
 async def diagnose_handshake(
     address: str, credentials: Credentials, timeout_s: float = 3
 ) -> SkepError | None:
     """Return why a connection fails; None if certificates are not the reason."""
     try:
         async with asyncio.timeout(timeout_s):
-            return await asyncio.to_thread(_diagnose, address, credentials, timeout_s)
+            error = await asyncio.to_thread(_diagnose, address, credentials, timeout_s)
     except (OSError, TimeoutError, ValueError):
         return None
+    now = datetime.now(UTC)
+    if isinstance(error, ExpiredManager):
+        expiry = max(root.not_valid_after_utc for root in load_chain(credentials.roots))
+        return RootExpired(expiry) if expiry < now else error
+    # Managers up to 0.5.0 reject an expired certificate in the handshake.
+    expiry = load_certificate(credentials.chain).not_valid_after_utc
+    is_expired = isinstance(error, CertificateRejected) and expiry < now
+    return CertificateExpired(expiry) if is_expired else error
 
 
 def _diagnose(address: str, credentials: Credentials, timeout_s: float) -> SkepError | None:
@@ -83,6 +104,8 @@ def _try_handshake(address: str, credentials: Credentials, timeout_s: float) -> 
         except ssl.SSLCertVerificationError as cause:
             if cause.verify_code == _X509_V_ERR_CERT_NOT_YET_VALID:
                 return PostdatedManager(address)
+            if cause.verify_code == _X509_V_ERR_CERT_HAS_EXPIRED:
+                return ExpiredManager(address)
             return UntrustedManager(address, cause.verify_message)
         with tls_socket:
             # In TLS 1.3, the client learns that its certificate was rejected at the first read.

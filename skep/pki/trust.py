@@ -12,6 +12,7 @@ from msgspec import Struct
 from skep.pki.certificates import (
     CertificateRole,
     Identity,
+    compute_key_digest,
     find_issuer,
     is_ca,
     parse_identity,
@@ -33,8 +34,13 @@ class TrustStore:
     join_cas: tuple[x509.Certificate, ...] = ()
 
     def bundle(self) -> bytes:
-        """Return the issuers that TLS accepts for client certificates, in PEM."""
-        return to_pem(*self.roots, *self.join_cas)
+        """Return the issuers that TLS accepts for client certificates, in PEM.
+
+        Of a root that was renewed with its key, TLS must not choose the expired certificate.
+        """
+        by_expiry = sorted(self.roots, key=lambda root: root.not_valid_after_utc)
+        latest = {(root.subject, compute_key_digest(root)): root for root in by_expiry}
+        return to_pem(*latest.values(), *self.join_cas)
 
     def roots_pem(self) -> bytes:
         """Return only the root CAs, in PEM; clients verify a manager's certificate against them."""
@@ -66,11 +72,12 @@ class TrustStore:
 
 
 class AuthenticatedPeer(Struct, frozen=True):
-    """A peer's identity, and the validity period of its certificate."""
+    """A peer's identity, and the validity period and the key of its certificate."""
 
     identity: Identity
     valid_from: datetime
     expires: datetime
+    key_digest: str
 
     def is_expired(self, now: datetime) -> bool:
         """Return whether the certificate has expired. A connection can outlive its certificate."""
@@ -97,4 +104,5 @@ def authenticate_peer(
         case _:
             identity = trust_store.identify(certificate, chain)
     expires = min(one.not_valid_after_utc for one in (certificate, *verified_chain))
-    return AuthenticatedPeer(identity, certificate.not_valid_before_utc, expires)
+    valid_from = certificate.not_valid_before_utc
+    return AuthenticatedPeer(identity, valid_from, expires, compute_key_digest(certificate))

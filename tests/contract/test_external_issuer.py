@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace as replace_roots
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,15 +18,17 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from manager.ca.core.signer import SigningCa
+from manager.ca.dates import RedatedCredentials
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.ca.issuer import RootKeyPair
 from manager.ca.local_issuer import LocalIssuer
-from manager.state.objects.cluster import RootCA
-from skep.api.types.swarm import ExternalCA
+from manager.state.objects.cluster import Cluster, RootCA
+from skep.api.types.swarm import CAConfig, ExternalCA, SwarmSpec
 from skep.pki.certificates import (
     CertificateRole,
     Identity,
     is_issued_by,
+    is_valid_at,
     load_certificate,
     new_csr,
     parse_identity,
@@ -31,6 +36,7 @@ from skep.pki.certificates import (
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.ssl_context import load_credentials
+from tests.fakes.clock import FakeClock
 
 MANAGER = Identity("node1", CertificateRole.MANAGER, "cluster1")
 LOCALHOST = Identity("localhost", CertificateRole.MANAGER, "cluster1")
@@ -316,3 +322,32 @@ def issue_credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity
     signer = SigningCa(root.certificate, root.key)
     chain = issuer.issue(signer, new_csr(key), identity, VALIDITY_NS)
     return Credentials(root.certificate.encode(), chain, key_to_pem(key))
+
+
+async def test_manager_without_the_roots_key_gets_a_copy_of_its_expired_certificate(
+    cfssl: FakeCfssl,
+) -> None:
+    key, root, clock = new_key(), cfssl.root, FakeClock(time.time_ns())
+    earlier = LocalIssuer(lambda: datetime.now(UTC) - timedelta(days=365))
+    chain = earlier.issue(SigningCa(root.certificate, root.key), new_csr(key), MANAGER, VALIDITY_NS)
+    stored = Credentials(root.certificate.encode(), chain, key_to_pem(key))
+    spec = SwarmSpec(CAConfig=CAConfig(ExternalCAs=cfssl.external_cas()))
+    view = SimpleNamespace(
+        clusters=[Cluster(id="cluster1", spec=spec, root=RootCA(certificate=root.certificate))]
+    )
+    redated = RedatedCredentials(LocalIssuer(), new_issuer(stored), clock)
+
+    async def refuse(_request: dict[str, Any]) -> web.Response:
+        return web.Response(status=401)
+
+    cfssl.respond = refuse
+    assert [await redated.choose(view, stored) for _ in range(2)] == [stored, stored]
+    cfssl.respond = cfssl.sign
+    clock.advance(30)
+    copy = await redated.choose(view, stored)
+
+    leaf = load_certificate(copy.chain)
+    assert is_valid_at(leaf, datetime.now(UTC))
+    assert (parse_identity(leaf), leaf.public_key()) == (MANAGER, key.public_key())
+    assert await redated.choose(view, stored) is copy
+    assert len(cfssl.sign_requests) == 2

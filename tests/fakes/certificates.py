@@ -28,6 +28,7 @@ class FakeCertificates:
         self.credentials: Credentials | None = None
         self.is_expired = False
         self.expiry_s = 0.0
+        self.renewal_error: SkepError | None = None
         self.is_locked = False
         self.requests: list[tuple[tuple[str, ...], str, str]] = []
         self.roots = self.saved_roots = b""

@@ -142,7 +142,8 @@ class CaServer:
         self._interceptor = AuthInterceptor(self.identity.cluster_id, self._managers, trust)
         server = RpcServer(self._tls.get_context, self._interceptor.intercept)
         leader = GrpcLeaderCA(lambda: self._credentials)
-        server.add_service("skep.v1.CA", CAService(self._managers.env, self.leadership, leader))
+        env = self._managers.env
+        server.add_service("skep.v1.CA", CAService(env, self.leadership, leader, env.store.clock))
         self.address = await stack.enter_async_context(serve_on_loopback(server))
 
     async def sync(self) -> None:

@@ -18,6 +18,7 @@ from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
 from skep.pki.certificates import CertificateRole, Identity, to_der, to_pem
 from skep.pki.channels import Credentials, open_channel
+from skep.pki.errors import CertificateExpired
 from skep.pki.join import derive_join_ca, derive_join_credentials
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.tokens import new_join_token
@@ -129,8 +130,8 @@ async def test_chain_with_a_malformed_certificate_is_refused(server: AuthServer)
             await channel.unary_unary("/t/All")(b"")
 
 
-async def test_expired_certificate_fails_the_handshake(server: AuthServer) -> None:
-    with pytest.raises(Unavailable):
+async def test_expired_certificate_is_refused_with_its_date(server: AuthServer) -> None:
+    with pytest.raises(CertificateExpired, match=r"expired, at \d{4}-"):
         await server.call(credentials_for(server, MANAGER, -DAY))
 
 

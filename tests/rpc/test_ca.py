@@ -273,7 +273,7 @@ async def test_unknown_node_gets_no_certificate(cluster: CaCluster) -> None:
     """The certificate is genuine, but the store has no such node, as after a restore."""
     stranger = await cluster.credentials(Identity("ghost", CertificateRole.WORKER, CLUSTER))
 
-    with pytest.raises(NotAMember, match="leave"):
+    with pytest.raises(NotAMember, match="ghost is not a member"):
         await request_certificate(cluster.leader, stranger, new_request())
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import TYPE_CHECKING
 
 from agent.swarm.ports.certificates import CertificateResponse, SourceAddress
@@ -37,12 +38,15 @@ class GrpcCaClient:
             return await _issue(channel, message)
 
     async def renew(
-        self, address: str, credentials: Credentials, csr: bytes
+        self, address: str, credentials: Credentials, csr: bytes, token: str = ""
     ) -> CertificateResponse:
-        """Request a renewed certificate, authenticating with the node's current credentials."""
+        """Request a renewed certificate with the node's credentials, and perhaps a join token."""
+        message = IssueNodeCertificateRequest(
+            signing_request=csr, token=token, time_ms=time.time_ns() // 1_000_000
+        )
         await import_library("grpc.aio")
         async with open_channel(address, credentials) as channel:
-            return await _issue(channel, IssueNodeCertificateRequest(signing_request=csr))
+            return await _issue(channel, message)
 
 
 async def ask_source_address(address: str, token: str) -> SourceAddress:

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeRole, TLSInfo
 from skep.pki.channels import Credentials
 from skep.pki.keyring import KeyFile
@@ -43,6 +44,11 @@ class Certificates(Protocol):
         """Whether the certificate has expired."""
         ...
 
+    @property
+    def renewal_error(self) -> SkepError | None:
+        """Why the last renewal has failed; None once the node has a new certificate."""
+        ...
+
     def tls_info(self) -> TLSInfo:
         """Return the trusted roots, and the issuer of the node's certificate."""
         ...
@@ -64,6 +70,13 @@ class Certificates(Protocol):
 
     async def run_renewal(self, managers: ManagerAddresses) -> None:
         """Renew the certificate when it is due or requested, until cancelled."""
+        ...
+
+    async def renew_with_token(self, remotes: Sequence[str], token: str) -> None:
+        """Renew an expired certificate that the managers renew only with a join token.
+
+        Errors:  AlreadyInSwarm for another swarm's token; otherwise as `join`, and SwarmLocked.
+        """
         ...
 
     def request_renewal(self) -> None:
@@ -129,9 +142,9 @@ class CaClient(Protocol):
         ...
 
     async def renew(
-        self, address: str, credentials: Credentials, csr: bytes
+        self, address: str, credentials: Credentials, csr: bytes, token: str = ""
     ) -> CertificateResponse:
-        """Request a renewed certificate, authenticating with the node's current credentials."""
+        """Request a renewed certificate with the node's credentials, and perhaps a join token."""
         ...
 
 

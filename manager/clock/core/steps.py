@@ -17,6 +17,7 @@ from manager.state.core.tables import TABLES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import Meta, StoredObject
 from manager.state.objects.task import Task
+from manager.state.queries.downtimes import record_downtime
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import DeployState
 
@@ -34,7 +35,11 @@ def has_running_update(view: View) -> bool:
 
 
 def postpone_deadlines(tx: Transaction, step_ns: int) -> None:
-    """Keep a step forwards from counting against deploys, watch periods, rollouts and drains."""
+    """Keep a step forwards from counting against deploys, watch periods, rollouts and drains.
+
+    Other decisions discount it through the cluster's downtimes.
+    """
+    record_downtime(tx, step_ns)
     for revision in [*tx.stack_revisions.scan()]:
         if not revision.state.is_final:
             tx.stack_revisions.update(replace(revision, progress_ns=revision.progress_ns + step_ns))

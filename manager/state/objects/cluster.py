@@ -125,6 +125,13 @@ class ApiAuthorities(Struct, frozen=True, kw_only=True):
     fingerprint: str
 
 
+class Downtime(Struct, frozen=True, kw_only=True):
+    """A period in which no manager has led the cluster."""
+
+    start_ns: int
+    end_ns: int
+
+
 class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
@@ -137,6 +144,8 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     backups_paused_ns:  the time of a restore from a repository, until the next backup of the
                     cluster. Meanwhile no schedule writes or deletes snapshots.
     api_authorities:  None until a node asks for a certificate for the API's TLS port.
+    downtimes:      the last periods for which the cluster was off, oldest first.
+    running_ns:     when a leader last wrote only to show that the cluster was not off.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)
@@ -156,6 +165,8 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     backups_paused_ns: int = 0
     api_authorities: ApiAuthorities | None = None
     wireguard: ClusterWireGuard = ClusterWireGuard()
+    downtimes: tuple[Downtime, ...] = ()
+    running_ns: int = 0
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

@@ -120,6 +120,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     `offline_since_ns` is when the node last ceased to be ready; 0 if it is ready, or if unknown.
     `stop_announced_ns` is when it announced a restart or a shutdown; 0 once it is back.
     `ended_previews` were removed while it was down, and it has yet to delete their data.
+    `session_key` is the digest of the public key with which it has last registered; "" if unknown.
     `wireguard` is None while WireGuard is off, and for a manager without an engine.
     """
 
@@ -140,6 +141,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     wireguard: NodeWireGuard | None = None
     is_silent: bool = False
     ended_previews: tuple[EndedPreview, ...] = ()
+    session_key: str = ""
 
     def has_ended_preview(self, stack: str) -> bool:
         """Return whether the node may still have the data of a stack's removed preview."""

@@ -66,6 +66,7 @@ class Registration(Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
     host_networks: HostNetworks | None = None
     has_disk_fault: bool = False
+    key_digest: str = ""
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:
@@ -83,6 +84,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
         description=registration.description,
         status=_with_disk_fault(status) if registration.has_disk_fault else status,
         data_path_address=registration.data_path_address or registration.address,
+        session_key=registration.key_digest,
         is_serving=False,
         stop_announced_ns=0,
         is_silent=False,

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17protos/skep/v1/ca.proto\x12\x07skep.v1\"?\n\nOnBehalfOf\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\"\x1b\n\x19GetRootCertificateRequest\"+\n\x1aGetRootCertificateResponse\x12\r\n\x05roots\x18\x01 \x01(\x0c\"(\n\x17GetSourceAddressRequest\x12\r\n\x05token\x18\x01 \x01(\t\"\\\n\x18GetSourceAddressResponse\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x18\n\x10\x64irect_addresses\x18\x02 \x03(\t\x12\x16\n\x0ewireguard_port\x18\x03 \x01(\r\"\x86\x01\n\x1bIssueNodeCertificateRequest\x12\x17\n\x0fsigning_request\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\t\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\t\x12)\n\x0con_behalf_of\x18\x04 \x01(\x0b\x32\x13.skep.v1.OnBehalfOf\"[\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\x0c\x12\r\n\x05roots\x18\x04 \x01(\x0c\"H\n\x1cNodeCertificateStatusRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0fsigning_request\x18\x02 \x01(\x0c\"c\n\x1dNodeCertificateStatusResponse\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\x0c\x12\r\n\x05roots\x18\x03 \x01(\x0c\x12\x16\n\x0erenewal_wanted\x18\x04 \x01(\x08\"\x15\n\x13GetUnlockKeyRequest\"*\n\x14GetUnlockKeyResponse\x12\x12\n\nunlock_key\x18\x01 \x01(\t\"+\n\x15\x41\x64optUnlockKeyRequest\x12\x12\n\nkek_digest\x18\x01 \x01(\t\"\x18\n\x16\x41\x64optUnlockKeyResponse2\xa9\x04\n\x02\x43\x41\x12]\n\x12GetRootCertificate\x12\".skep.v1.GetRootCertificateRequest\x1a#.skep.v1.GetRootCertificateResponse\x12W\n\x10GetSourceAddress\x12 .skep.v1.GetSourceAddressRequest\x1a!.skep.v1.GetSourceAddressResponse\x12\x63\n\x14IssueNodeCertificate\x12$.skep.v1.IssueNodeCertificateRequest\x1a%.skep.v1.IssueNodeCertificateResponse\x12\x66\n\x15NodeCertificateStatus\x12%.skep.v1.NodeCertificateStatusRequest\x1a&.skep.v1.NodeCertificateStatusResponse\x12K\n\x0cGetUnlockKey\x12\x1c.skep.v1.GetUnlockKeyRequest\x1a\x1d.skep.v1.GetUnlockKeyResponse\x12Q\n\x0e\x41\x64optUnlockKey\x12\x1e.skep.v1.AdoptUnlockKeyRequest\x1a\x1f.skep.v1.AdoptUnlockKeyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17protos/skep/v1/ca.proto\x12\x07skep.v1\"?\n\nOnBehalfOf\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\"\x1b\n\x19GetRootCertificateRequest\"+\n\x1aGetRootCertificateResponse\x12\r\n\x05roots\x18\x01 \x01(\x0c\"(\n\x17GetSourceAddressRequest\x12\r\n\x05token\x18\x01 \x01(\t\"\\\n\x18GetSourceAddressResponse\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x18\n\x10\x64irect_addresses\x18\x02 \x03(\t\x12\x16\n\x0ewireguard_port\x18\x03 \x01(\r\"\x97\x01\n\x1bIssueNodeCertificateRequest\x12\x17\n\x0fsigning_request\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\t\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\t\x12)\n\x0con_behalf_of\x18\x04 \x01(\x0b\x32\x13.skep.v1.OnBehalfOf\x12\x0f\n\x07time_ms\x18\x05 \x01(\x03\"[\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05\x63hain\x18\x03 \x01(\x0c\x12\r\n\x05roots\x18\x04 \x01(\x0c\"H\n\x1cNodeCertificateStatusRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0fsigning_request\x18\x02 \x01(\x0c\"c\n\x1dNodeCertificateStatusResponse\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05\x63hain\x18\x02 \x01(\x0c\x12\r\n\x05roots\x18\x03 \x01(\x0c\x12\x16\n\x0erenewal_wanted\x18\x04 \x01(\x08\"\x15\n\x13GetUnlockKeyRequest\"*\n\x14GetUnlockKeyResponse\x12\x12\n\nunlock_key\x18\x01 \x01(\t\"+\n\x15\x41\x64optUnlockKeyRequest\x12\x12\n\nkek_digest\x18\x01 \x01(\t\"\x18\n\x16\x41\x64optUnlockKeyResponse2\xa9\x04\n\x02\x43\x41\x12]\n\x12GetRootCertificate\x12\".skep.v1.GetRootCertificateRequest\x1a#.skep.v1.GetRootCertificateResponse\x12W\n\x10GetSourceAddress\x12 .skep.v1.GetSourceAddressRequest\x1a!.skep.v1.GetSourceAddressResponse\x12\x63\n\x14IssueNodeCertificate\x12$.skep.v1.IssueNodeCertificateRequest\x1a%.skep.v1.IssueNodeCertificateResponse\x12\x66\n\x15NodeCertificateStatus\x12%.skep.v1.NodeCertificateStatusRequest\x1a&.skep.v1.NodeCertificateStatusResponse\x12K\n\x0cGetUnlockKey\x12\x1c.skep.v1.GetUnlockKeyRequest\x1a\x1d.skep.v1.GetUnlockKeyResponse\x12Q\n\x0e\x41\x64optUnlockKey\x12\x1e.skep.v1.AdoptUnlockKeyRequest\x1a\x1f.skep.v1.AdoptUnlockKeyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,21 +42,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETSOURCEADDRESSRESPONSE']._serialized_start=217
   _globals['_GETSOURCEADDRESSRESPONSE']._serialized_end=309
   _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_start=312
-  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=446
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=448
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=539
-  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_start=541
-  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_end=613
-  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_start=615
-  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_end=714
-  _globals['_GETUNLOCKKEYREQUEST']._serialized_start=716
-  _globals['_GETUNLOCKKEYREQUEST']._serialized_end=737
-  _globals['_GETUNLOCKKEYRESPONSE']._serialized_start=739
-  _globals['_GETUNLOCKKEYRESPONSE']._serialized_end=781
-  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_start=783
-  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_end=826
-  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_start=828
-  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_end=852
-  _globals['_CA']._serialized_start=855
-  _globals['_CA']._serialized_end=1408
+  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=463
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=465
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=556
+  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_start=558
+  _globals['_NODECERTIFICATESTATUSREQUEST']._serialized_end=630
+  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_start=632
+  _globals['_NODECERTIFICATESTATUSRESPONSE']._serialized_end=731
+  _globals['_GETUNLOCKKEYREQUEST']._serialized_start=733
+  _globals['_GETUNLOCKKEYREQUEST']._serialized_end=754
+  _globals['_GETUNLOCKKEYRESPONSE']._serialized_start=756
+  _globals['_GETUNLOCKKEYRESPONSE']._serialized_end=798
+  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_start=800
+  _globals['_ADOPTUNLOCKKEYREQUEST']._serialized_end=843
+  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_start=845
+  _globals['_ADOPTUNLOCKKEYRESPONSE']._serialized_end=869
+  _globals['_CA']._serialized_start=872
+  _globals['_CA']._serialized_end=1425
 # @@protoc_insertion_point(module_scope)

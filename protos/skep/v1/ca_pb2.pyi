@@ -43,16 +43,18 @@ class GetSourceAddressResponse(_message.Message):
     def __init__(self, source: _Optional[str] = ..., direct_addresses: _Optional[_Iterable[str]] = ..., wireguard_port: _Optional[int] = ...) -> None: ...
 
 class IssueNodeCertificateRequest(_message.Message):
-    __slots__ = ("signing_request", "token", "availability", "on_behalf_of")
+    __slots__ = ("signing_request", "token", "availability", "on_behalf_of", "time_ms")
     SIGNING_REQUEST_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     AVAILABILITY_FIELD_NUMBER: _ClassVar[int]
     ON_BEHALF_OF_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
     signing_request: bytes
     token: str
     availability: str
     on_behalf_of: OnBehalfOf
-    def __init__(self, signing_request: _Optional[bytes] = ..., token: _Optional[str] = ..., availability: _Optional[str] = ..., on_behalf_of: _Optional[_Union[OnBehalfOf, _Mapping]] = ...) -> None: ...
+    time_ms: int
+    def __init__(self, signing_request: _Optional[bytes] = ..., token: _Optional[str] = ..., availability: _Optional[str] = ..., on_behalf_of: _Optional[_Union[OnBehalfOf, _Mapping]] = ..., time_ms: _Optional[int] = ...) -> None: ...
 
 class IssueNodeCertificateResponse(_message.Message):
     __slots__ = ("node_id", "role", "chain", "roots")

@@ -89,7 +89,7 @@ def test_leaders_daemon_is_away_until_its_tasks_are_replaced(swarm: Cluster) -> 
         wait_for_election(manager)
         wait_for_node_state(manager, absent, "Down")
         wait_until(lambda: tasks(manager, "web")[-1]["DesiredState"] == "shutdown", "a new task")
-        assert "its containers still get traffic" in manager.skep("status", check=False)
+        assert "that run there still get traffic" in manager.skep("status", check=False)
         assert "waits for the volume" in manager.docker("service", "ps", "--no-trunc", "db").stdout
         absent.start()
         wait_until(lambda: tasks(manager, "web")[-1]["Status"]["State"] == "shutdown", "its stop")

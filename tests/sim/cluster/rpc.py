@@ -1,6 +1,7 @@
 """Skep's own gRPC client and server on the simulated network.
 
-Nothing is encrypted, but each side of a handshake checks the other's certificate, by its own clock.
+Nothing is encrypted, but each side of a handshake checks the other's certificate, and the client
+its dates.
 """
 
 from __future__ import annotations
@@ -114,9 +115,7 @@ class _Channel(Channel):
         listener.process.on_exit.remove(is_awake.set)
         roots = TrustStore(tuple(_load_chain(self._credentials.roots)))
         _verify(listener.tls.credentials, roots, process)
-        _verify(
-            self._credentials, listener.tls.trust, listener.process, listener.tls.accepts_postdated
-        )
+        _verify(self._credentials, listener.tls.trust, listener.process, ignores_dates=True)
         client, server = Socket(network, process, source), Socket(network, listener.process, host)
         client.peer, server.peer, client.user_timeout_s = server, client, self.user_timeout_s
         server.peer_chain = [*map(to_der, _load_chain(self._credentials.chain))]
@@ -172,8 +171,9 @@ class SimulatedCaClient:
         fields = {"token": token.text(), "availability": availability}
         return await self.renew(address, credentials, csr, **fields)
 
-    async def renew(self, address, credentials, csr, **fields) -> CertificateResponse:
-        request = IssueNodeCertificateRequest(signing_request=csr, **fields)
+    async def renew(self, address, credentials, csr, token="", **fields) -> CertificateResponse:
+        request = IssueNodeCertificateRequest(signing_request=csr, token=token, **fields)
+        request.time_ms = asyncio.get_running_loop().now_ns() // 1_000_000
         async with self._host.open_session_channel(address, credentials) as channel:
             issue = Stub(channel, "skep.v1.CA").IssueNodeCertificate
             response = await issue(request, timeout=_CA_TIMEOUT_S)

@@ -34,6 +34,7 @@ class World:
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.random = Random(seed)
+        self.skipped_ns = 0  # the months for which machines were off
         self.scheduler = Scheduler(self._report_bug)
         self.trace = Trace(self.scheduler, self._report_bug)
         self.kernel = Process(self.scheduler, "kernel", self.now_ns)
@@ -47,7 +48,7 @@ class World:
 
     def now_ns(self) -> int:
         """Return the true time."""
-        return _EPOCH_NS + int(self.scheduler.now_s * 1e9)
+        return _EPOCH_NS + self.skipped_ns + int(self.scheduler.now_s * 1e9)
 
     def fail(self, rule: str, details: str) -> None:
         """End the run with a `Violation`. Any process may call it."""

@@ -18,6 +18,7 @@ from manager.identity.core.keyring import check_signing_keys
 from manager.images.core.findings import check_local_images
 from manager.images.core.stranded import check_stranded_images
 from manager.monitoring.alerts.core.outbox import check_deliveries
+from manager.monitoring.overview.core.certificates import check_expired_signers
 from manager.monitoring.overview.core.checks import CURRENT, MISSING, CheckResults
 from manager.monitoring.overview.core.cluster import (
     check_learners,
@@ -102,6 +103,8 @@ def _iter_manager_checks(view: View, observed: Observations, now_ns: int) -> _Ch
     """Yield the checks that rest on the managers' answers to this request."""
     check_voters = partial(check_quorum, observed.voters, observed.partition_message)
     yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
+    check_dates = partial(check_expired_signers, view, now_ns)
+    yield "the certificates' dates", partial(check_dates, has_leader=observed.has_leader)
     if observed.has_leader:
         yield "the new managers", partial(check_learners, observed.unreachable_learners)
         yield "the new managers", partial(check_members, view, observed.member_ids, now_ns)
@@ -126,7 +129,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "the audit log", partial(check_audit_log, observed.audit_problems)
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
-    yield "nodes", partial(check_nodes, view, has_leader=observed.has_leader)
+    yield "nodes", partial(check_nodes, view, now_ns, has_leader=observed.has_leader)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)

@@ -10,6 +10,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.ca.core.expired import find_obstacle
+from manager.monitoring.overview.core.certificates import describe_expiry
 from manager.orchestrator.drain.core.status import describe_drain
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
@@ -30,7 +32,7 @@ from skep.api.raft_timing import (
     ROUND_TRIPS_PER_TIMEOUT,
     clamp_ticks,
 )
-from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
+from skep.api.remedies import NodeFacts, NodeFault, append_remedy, describe_remedy
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeState
 from skep.api.types.overview import Finding, StatusAdvice
 from skep.api.types.overview import FindingLevel as Level
@@ -39,7 +41,8 @@ from skep.pki.errors import BadCertificate
 from skep.process.times import SECOND_NS
 
 _STILL_SERVING_HINT = (
-    "its containers still get traffic, so check its daemon and its link to the leader"
+    "its machine answers, and any tasks that run there still get traffic, so check its daemon and "
+    "its link to the leader"
 )
 
 _CLUSTER: Final = FindingSubject("cluster")
@@ -148,7 +151,7 @@ def check_members(view: View, member_ids: Collection[str], now_ns: int) -> Itera
             )
 
 
-def check_nodes(view: View, *, has_leader: bool) -> Iterator[Finding]:
+def check_nodes(view: View, now_ns: int, *, has_leader: bool) -> Iterator[Finding]:
     """Report nodes that are down or unschedulable, and drains in progress."""
     for node in view.nodes.scan():
         takes_no_tasks = is_paused(node) or has_disk_fault(node)
@@ -166,6 +169,10 @@ def check_nodes(view: View, *, has_leader: bool) -> Iterator[Finding]:
             may_be_lost = has_leader and not is_drained and not node.is_serving
             facts = collect_node_facts(view, node, has_quorum=has_leader)
             remedy = describe_remedy(NodeFault.DOWN, facts) if may_be_lost else ""
+            if expiry := describe_expiry(node, now_ns):
+                message += f"; {expiry}"
+                if has_leader and find_obstacle(view, node, now_ns):
+                    remedy = append_remedy(describe_remedy(NodeFault.EXPIRED, facts), remedy)
             yield subject.report(level, "node-down", message, f"docker node ps {ref}", remedy)
         elif is_disconnected(node):
             details = "node-disconnected", node.status.Message, f"docker node ps {ref}"

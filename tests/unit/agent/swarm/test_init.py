@@ -13,13 +13,16 @@ from agent.hooks import Hooks
 from agent.host.core.addresses import Interface, NoSystemAddress
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.swarm.env import MembershipBusy
 from agent.swarm.init import InitTimedOut, init
+from agent.swarm.leave import leave
 from agent.swarm.node import SwarmNode
 from agent.swarm.ports.manager import ManagerFailed, ManagerReady
 from skep.api.errors import Internal
 from skep.api.swarm_errors import AlreadyInSwarm
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.components import Components
+from tests.support.waiting import step_until
 from tests.unit.agent.swarm.harness import SwarmHarness
 
 
@@ -143,6 +146,28 @@ async def test_init_without_session_ends_with_reason_and_leaves_nothing(
 
     assert harness.status == SwarmStatus()
     assert not harness.membership.lock.locked()
+
+
+async def test_force_new_cluster_without_session_ends_as_soon_as_an_init(
+    harness: SwarmHarness,
+) -> None:
+    await init(harness.env, SwarmInitRequest())
+    env = replace(harness.env, new_node=harness.new_node_without_session, manager_timeout_s=0.05)
+
+    with pytest.raises(InitTimedOut, match=r"not ready after 0.05 s"):
+        await init(env, SwarmInitRequest(ForceNewCluster=True))
+
+
+async def test_leave_does_not_hang_behind_a_slow_init(harness: SwarmHarness) -> None:
+    harness.launcher.may_report.clear()
+    slow_init = asyncio.create_task(init(harness.env, SwarmInitRequest()))
+    await step_until(harness.membership.lock.locked)
+
+    with pytest.raises(MembershipBusy, match="an init has not ended"):
+        await leave(replace(harness.env, manager_timeout_s=0.01), force=True)
+
+    harness.launcher.may_report.set()
+    assert await slow_init == "self"
 
 
 async def test_init_waits_for_a_slow_manager_and_does_not_blame_the_address(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
@@ -12,8 +13,10 @@ from agent.swarm.core.node_state import PendingJoin, initial_state
 from agent.swarm.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
 from agent.swarm.ports.manager import ManagerFailed, ManagerReady
 from skep.api.access.documents import POLICY_KEY
+from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import NotFound, Unavailable
 from skep.api.swarm_errors import InvalidJoinToken
+from skep.pki.errors import CertificateExpired
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.dispatchers import session_message
 from tests.fakes.records import FakeRecords
@@ -256,13 +259,26 @@ async def test_force_new_cluster_is_not_repeated_on_manager_restart() -> None:
 
 async def test_removed_node_reports_error_state() -> None:
     harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
-    harness.leader.messages.put_nowait(NotFound("node self not found"))
+    harness.leader.messages.put_nowait(NoSuchNode("self"))
 
     async with harness.running(ResumeSwarm()) as node:
         await step_until(lambda: get_local_node_state(node.status) == "error")
 
         assert "the managers refuse this node" in node.status.error
     assert "`docker swarm join-token worker`" in node.remedy
+
+
+@pytest.mark.parametrize(
+    "error", [NotFound("the session has ended"), CertificateExpired(datetime.now(UTC))]
+)
+async def test_ended_session_or_expired_certificate_is_no_removal(error: Exception) -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
+    harness.leader.messages.put_nowait(error)
+
+    async with harness.running(ResumeSwarm()) as node:
+        await step_until(lambda: node.error_message)
+
+        assert (node.status.error, node.remedy) == ("", "")
 
 
 async def test_manager_addresses_are_saved() -> None:

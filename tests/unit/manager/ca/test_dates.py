@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
-from manager.ca.local_issuer import LocalIssuer
 from manager.ca.dates import PostdatedNodes
+from manager.ca.local_issuer import LocalIssuer
 from manager.state.core.query import Rows
 from tests.fakes.small_cluster import small_cluster, worker_node
 from tests.support.authority import DAY

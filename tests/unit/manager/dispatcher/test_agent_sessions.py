@@ -146,7 +146,7 @@ async def test_dead_machine_loses_new_tasks_then_traffic_then_its_tasks() -> Non
         assert (harness.state("w1"), harness.answers("w1")) == ("disconnected", (False, True, True))
         await harness.advance(4)
         assert harness.answers("w1") == (False, False, True)
-        findings = check_nodes(harness.cluster.store.view(), has_leader=True)
+        findings = check_nodes(harness.cluster.store.view(), 0, has_leader=True)
         assert [(f.Reason, f.Level) for f in findings] == [("node-disconnected", "error")]
         await harness.advance(5)
         assert harness.state("w1") == "disconnected"

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from manager.caller import current_caller
+from manager.caller import CallerCertificate, current_caller, current_certificate
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import WeightedPeer, build_cluster_info
 from manager.dispatcher.rpc import HANDLERS
@@ -74,6 +74,7 @@ def _create_dispatcher(cluster: SmallCluster) -> tuple[Dispatcher, AgentSessions
 
 def _call_as(node_id: str) -> None:
     current_caller.set(Identity(node_id, CertificateRole.WORKER, "c1"))
+    current_certificate.set(CallerCertificate("key", is_expired=False))
 
 
 async def _first(session: Awaitable[Any]) -> SessionMessage:
