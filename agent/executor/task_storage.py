@@ -58,7 +58,8 @@ class TaskRecordStore(Protocol):
     async def probe_disk(self, *, needs_space: bool) -> None:
         """Make a synced write to each of the node's disks.
 
-        Errors:  NoSpaceLeft, only with `needs_space`; OSError if the probe could not run.
+        Errors:  NoSpaceLeft, with `needs_space` or if a disk looks full; OSError if the probe could
+                 not run.
         """
         ...
 

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final
 
 from agent.feature import NodeContext, NodeFeature
+from agent.health.conntrack import ConntrackMonitor
 from agent.health.diagnosis import describe_stopped_manager
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.libraries import LibraryMonitor
@@ -75,6 +76,7 @@ def _create(context: NodeContext) -> Hooks:
     health.add_check("paused tasks", partial(check_paused_tasks, containers))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
     health.add_check("the published ports", partial(check_port_conflicts, engine.overlay))
+    health.add_check("the conntrack table", ConntrackMonitor().check)
     libraries = LibraryMonitor(lambda: containers.settings.compatibility_level)
     health.add_check("the system's libraries", libraries.check)
     task_resources = TaskResourceMonitor(containers, data_root)

@@ -29,7 +29,7 @@ _ADVICE: Final = "see `dmesg` there, and check the device"
 
 
 class DiskFailureMonitor:
-    """Probes the disks regularly. Only after a failure does a probe also need free space.
+    """Probes the disks regularly. A probe needs free space after a failure, or if none is left.
 
     `error_message` describes the fault, and is "" while the disks work.
     """

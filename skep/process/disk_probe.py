@@ -7,7 +7,7 @@ import errno
 import os
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Final
@@ -19,6 +19,7 @@ NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 _BLOCK_BYTES: Final = 4096
 _SPACE_BYTES: Final = 1 << 20
+_SPACE_INODES: Final = 32  # a container needs about as many
 
 
 class DiskProbe:
@@ -35,7 +36,10 @@ class DiskProbe:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="disk-probe")
 
     async def write(self, *, needs_space: bool) -> None:
-        """Overwrite one block, or with `needs_space` write a new file of 1 MiB. Errors: OSError."""
+        """Overwrite one block. With `needs_space`, or if a disk looks full, write new files.
+
+        Errors:  OSError.
+        """
         await asyncio.get_running_loop().run_in_executor(self._thread, self._write, needs_space)
 
     async def close(self) -> None:
@@ -45,18 +49,18 @@ class DiskProbe:
     def _write(self, needs_space: bool) -> None:
         devices = set()
         for directory in self._directories:
-            self.directory = directory
+            self.directory, must_fit = directory, needs_space
             try:
                 if (device := directory.stat().st_dev) not in devices:
                     devices.add(device)
-                    if needs_space:
-                        _write_new_file(directory)
+                    if must_fit := needs_space or _looks_full(directory):
+                        _write_new_files(directory)
                     else:
                         self._overwrite_block(directory, device)
             except FileNotFoundError:
                 continue  # the directory is created on first use
             except OSError as error:
-                if needs_space or error.errno not in NO_SPACE_ERRNOS:
+                if must_fit or error.errno not in NO_SPACE_ERRNOS:
                     self._close()
                     raise
 
@@ -74,8 +78,16 @@ class DiskProbe:
                 self._files.popitem()[1].close()
 
 
-def _write_new_file(directory: Path) -> None:
-    with TemporaryFile(dir=directory) as file:
+def _looks_full(directory: Path) -> bool:
+    """Return whether the counters show no room. Only a write decides, since some are estimates."""
+    space = os.statvfs(directory)
+    has_no_bytes = bool(space.f_blocks) and space.f_bfree * space.f_frsize < _SPACE_BYTES
+    return has_no_bytes or (bool(space.f_files) and space.f_ffree < _SPACE_INODES)
+
+
+def _write_new_files(directory: Path) -> None:
+    with ExitStack() as stack:
+        *_, file = (stack.enter_context(TemporaryFile(dir=directory)) for _ in range(_SPACE_INODES))
         file.write(bytes(_SPACE_BYTES))
         file.flush()
         os.fsync(file.fileno())
