@@ -12,6 +12,7 @@ from manager.dispatcher.core.session_info import SessionInfo
 from manager.monitoring.overview.core.cluster import check_nodes
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.lag import check_evictions
+from manager.overload.monitor import LoadMonitor
 from manager.raft.proposals import NotLeader
 from manager.state.objects.node import IssuanceState, ManagerMember, Node
 from manager.state.queries.node_status import (
@@ -23,6 +24,7 @@ from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeRole
 from skep.api.wire_version import build_version_plugins
 from skep.process.tasks import cancel
+from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 from tests.support.waiting import until
 from tests.unit.manager.dispatcher.harness import ARRIVAL, SessionHarness, session_harness
@@ -101,6 +103,44 @@ async def test_registration_wins_over_a_concurrent_change_to_unknown() -> None:
         assert after.state("w1") == "ready"
         new_leader.cancel()
         await asyncio.wait({new_leader})
+
+
+async def test_registration_wins_over_an_eviction_that_waits_for_the_log() -> None:
+    """The store lets a registration overtake the detector's changes."""
+    async with session_harness() as harness:
+        cluster = harness.cluster
+        await harness.advance(16)
+        await until(lambda: harness.state("m1") == "down")
+        session_id = await harness.sessions.register("w1", ARRIVAL)
+        watcher = SessionWatcher(harness.sessions, "w1", session_id)
+        cluster.log.hold()
+        cluster.log.arrived.clear()
+        slow_write = asyncio.create_task(cluster.set_labels({"a": "b"}))
+        await cluster.log.arrived.wait()
+        while not watcher.task.done():
+            await harness.advance(1)
+        watcher.task.exception()
+
+        registering = asyncio.create_task(harness.sessions.register("w1", ARRIVAL))
+        await asyncio.sleep(0)
+        cluster.log.release()
+        await asyncio.gather(slow_write, registering)
+        await cluster.store.batch([lambda _tx: None])  # it follows the eviction
+
+        assert harness.state("w1") == "ready"
+
+
+async def test_registrations_wait_in_the_queue_of_the_managers_load_monitor() -> None:
+    async with small_cluster(workers=2) as cluster:
+        clock = FakeClock()
+        load = LoadMonitor(clock)
+        limits = QueueLimits(max_active=1, max_waiting=0, max_wait_s=60)
+        load.registrations = AdmissionQueue("", limits, clock)
+        sessions = AgentSessions("m1", cluster.store, clock, load=load)
+
+        async with load.registrations:
+            with pytest.raises(Overloaded):
+                await sessions.admit("w1", ARRIVAL)
 
 
 async def test_unknown_node_cannot_register() -> None:

@@ -192,6 +192,24 @@ def test_only_a_proven_fault_of_a_port_fails(is_proven, due_s, ruling):
     assert judge(evidence, policies.DEPLOY).ruling is ruling
 
 
+@pytest.mark.parametrize(
+    ("policy", "first_ago_s", "last_ago_s", "ruling"),
+    [
+        (policies.WATCH, 14, 0, Ruling.HOLD),
+        (policies.WATCH, 15, 0, Ruling.FAIL),
+        (policies.WATCH, 60, 16, Ruling.HOLD),
+        (policies.RESULT, 0, 0, Ruling.FAIL),
+        (policies.RESULT, 60, 16, Ruling.PASS),
+        (policies.DEPLOY, 60, 0, Ruling.PASS),
+    ],
+)
+def test_failing_requests_count_by_phase_and_duration(policy, first_ago_s, last_ago_s, ruling):
+    since_ns, last_ns = ((NOW_S - ago_s) * SECOND_NS for ago_s in (first_ago_s, last_ago_s))
+    errors = RequestErrors(message="", since_ns=since_ns, last_ns=last_ns)
+
+    assert judge(ReleaseEvidence(now_ns=NOW_S * SECOND_NS, errors=errors), policy).ruling is ruling
+
+
 @pytest.mark.parametrize("policy", POLICIES)
 def test_service_without_evidence_against_it_passes(policy):
     assert judge(ReleaseEvidence(now_ns=NOW_S * SECOND_NS), policy) == Judgment()

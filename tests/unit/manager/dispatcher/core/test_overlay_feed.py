@@ -16,3 +16,14 @@ def test_old_node_gets_a_changed_canary_side_and_its_service_whole(is_new, count
     update = feed.read(1, supports_canary_deltas=is_new)
 
     assert (len(update.services), len(update.targets)) == counts
+
+
+def test_old_node_does_not_get_the_deltas_that_a_new_node_has_read():
+    feed = Feed("net")
+    web = OverlayService(id="web", names=(), targets={"t1": 1})
+    feed.commit(CurrentValues(services={"web": web}))
+    feed.commit(CurrentValues(targets={"web": {"t2": 1}}))
+
+    updates = [feed.read(1, supports_target_deltas=is_new) for is_new in (True, False)]
+
+    assert [(len(u.services), len(u.targets)) for u in updates] == [(0, 1), (1, 0)]

@@ -407,9 +407,10 @@ def test_a_failing_node_is_chosen_where_there_is_no_other() -> None:
     assert assigned_nodes(decide(scheduler)) == {"web.9": "a"}
 
 
-def test_resources_are_held_until_a_task_has_ended() -> None:
+@pytest.mark.parametrize("resources", [reserve(cpus=4), reserve(memory=16 * GIB)])
+def test_resources_are_held_until_a_task_has_ended(resources) -> None:
     """A stopping task no longer counts for spreading, but its resources are still in use."""
-    spec = TaskSpec(Resources=reserve(cpus=4))
+    spec = TaskSpec(Resources=resources)
     scheduler = new_scheduler([node("a", cpus=4)], [])
     old, new = tasks("web", 2, spec=spec)
     running = with_state(old, TaskState.RUNNING, node_id="a")

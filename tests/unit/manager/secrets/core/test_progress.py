@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -10,11 +11,14 @@ from manager.rollouts.operations import control_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.secrets.queries import inspect_rotation
+from manager.state.core.transaction import Transaction
 from manager.state.queries.node_status import mark_disk_fault
 from skep.api.types.contents import RotationState, ServiceRotation
+from skep.api.types.readiness import READINESS_CHECK_LABEL, ReadinessCheck, ReadinessReport
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.tasks import Placement, TaskState
+from skep.api.types.tasks import Placement, TaskState, TaskStatus
+from skep.process.times import MINUTE_NS
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas
 from tests.unit.manager.secrets.harness import (
@@ -112,6 +116,34 @@ async def test_task_without_a_node_halts_the_rotation() -> None:
 
         assert result.State is RotationState.HALTED
         assert "no suitable node" in result.Message
+
+
+@pytest.mark.parametrize(
+    ("task_state", "attempt", "state"),
+    [
+        (TaskState.STARTING, 0, RotationState.UPDATING),
+        (TaskState.STARTING, 1, RotationState.HALTED),
+        (TaskState.PREPARING, 0, RotationState.HALTED),
+    ],
+)
+async def test_only_the_first_comparison_with_the_old_tasks_may_take_minutes(
+    task_state: TaskState, attempt: int, state: RotationState
+) -> None:
+    check = msgspec.json.encode(ReadinessCheck(baseline=ReadinessReport())).decode()
+    status = TaskStatus(State=task_state, Err="its port is closed")
+
+    def assess_after_two_minutes(tx: Transaction) -> RotationState:
+        for task in [task for task in tx.tasks if task.desired_state is TaskState.RUNNING]:
+            labels = task.service_labels | {READINESS_CHECK_LABEL: check}
+            tx.tasks.update(replace(task, status=status, attempt=attempt, service_labels=labels))
+        return inspect_rotation(tx, SECRET, "key", tx.now_ns + 2 * MINUTE_NS).Services[0].State
+
+    async with service_cluster() as cluster:
+        await start(cluster)
+        await rotate(cluster, b"two")
+        await wait_for_result(cluster)
+
+        assert await cluster.cluster.store.update(assess_after_two_minutes) is state
 
 
 async def test_paused_node_halts_the_rotation_of_a_global_service() -> None:

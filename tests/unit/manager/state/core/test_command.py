@@ -228,3 +228,15 @@ def test_task_after_a_failed_change_is_no_copy_of_that_changes_task() -> None:
 
     tasks = View(apply_entry(state, builder.encode(), 2).state).tasks
     assert [(stored.id, stored.slot) for stored in tasks] == [("t1", 1), ("t3", 2)]
+
+
+def test_command_based_on_a_command_that_was_lost_is_void() -> None:
+    """A leader builds on its uncommitted commands, which a successor may have overwritten."""
+    state = state_after(lambda tx: tx.services.create(WEB))
+    lost = state_after(lambda tx: tx.tasks.create(task("t1", WEB)), state=state, index=2)
+    orphan = encode_entry(lost, lambda tx: tx.tasks.create(task("t2", WEB)))
+
+    result = apply_entry(state, orphan, 3)
+
+    assert (result.is_void, result.events) == (True, ())
+    assert result.state is state
