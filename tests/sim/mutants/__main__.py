@@ -21,7 +21,7 @@ from tests.sim.mutants.trial import SEED, list_failures
 _FOLDERS = (
     ("tests/unit/manager",),
     ("tests/unit/agent/tasks", "tests/unit/engine/containers", "tests/unit/skep/api"),
-    ("tests/formats", "tests/record", "tests/rpc"),
+    ("tests/formats", "tests/record", "tests/rpc", "tests/contract/test_vault_reader.py"),
     ("tests/stateful",),
     ("tests/sim/cluster",),
 )

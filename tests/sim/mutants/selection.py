@@ -27,7 +27,11 @@ _AREAS = (
     (5, ("manager/secrets/**/*.py",)),
 )
 # The mutants that cannot change any result, with the proof. The next in the draw replaces each.
-EQUIVALENT: dict[str, str] = {}
+EQUIVALENT = {
+    "manager/secrets/rotate.py change: `table is SERVICES and isinstance(before, Service) and "
+    "isinstance(after, Service)` becomes `isinstance(before, Service) and "
+    "isinstance(after, Service)`": "no other table holds services",
+}
 
 
 def select_mutants(seed: int) -> tuple[list[Mutant], list[Mutant]]:
