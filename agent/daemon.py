@@ -128,7 +128,7 @@ async def serve(
     await resume(swarm_env)
     prestart = asyncio.create_task(_end_prestart_when_resumed(swarm, end_prestart))
     address_watcher = _supervise(swarm, "address check", partial(watch_addresses, swarm_env))
-    await _forget_former_swarm(swarm, engine, log_keeper)
+    _check_former_swarm(swarm, engine)
     log_retention = _supervise(swarm, "log retention", log_keeper.run)
     await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
@@ -224,17 +224,16 @@ def _start_api_port(
     return _supervise(swarm, "TLS port", partial(swarm.api_port.run, listener))
 
 
-async def _forget_former_swarm(
-    swarm: swarm_wiring.SwarmWiring, engine: Engine, log_keeper: TaskLogKeeper
-) -> None:
-    """Drop a swarm's policies and logs, in case an operator has removed the swarm's directory."""
+def _check_former_swarm(swarm: swarm_wiring.SwarmWiring, engine: Engine) -> None:
+    """Keep the policies of a swarm whose directory is missing, until the node leaves or joins."""
     if swarm.membership.status.in_swarm:
         return
-    await engine.containers.trust.set_swarm_policy(b"")
     swarm.api_port.set_order(None)
-    await swarm.access.set_enabled(is_enabled=False)
-    if not swarm.membership.error:  # a damaged `node.json` may yet be restored
-        await log_keeper.clear()
+    if engine.containers.trust.has_swarm_policy or swarm.access.get_policy() is not None:
+        swarm.membership.error = (
+            "the folder swarm is missing in the data root, but the swarm's policies still apply: "
+            "put it back and restart the daemon. A join or a leave ends them"
+        )
 
 
 def _sync_node_description(swarm: swarm_wiring.SwarmWiring) -> None:

@@ -220,6 +220,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         list_link_names=list_link_names,
         host_networks=host_networks,
         has_auto_unlock=swarm.config.auto_unlock is not None,
+        delete_kept_logs=log_keeper.clear,
         describe=describe_node,
         new_node=new_node,
         remove_tasks=partial(node_wiring.remove_swarm_state, daemon),

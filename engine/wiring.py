@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -10,6 +11,7 @@ import structlog
 
 from engine import plugin_wiring
 from engine.adapters.database import open_records
+from engine.adapters.lost_records import LossGuard
 from engine.adapters.trash import Trash
 from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.cache.restore import load_caches
@@ -160,7 +162,10 @@ async def start(
              all resources are released.
     """
     async with AsyncExitStack() as resources:
-        engine = await _create_engine(settings, resources, cluster or NoCluster(), log_keeper)
+        guard = LossGuard(settings.current.data_root / "engine.db")
+        engine = await _create_engine(
+            settings, resources, cluster or NoCluster(), log_keeper, guard
+        )
         env = engine.containers
         await load_caches(engine.build)  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
@@ -173,8 +178,10 @@ async def start(
             lambda: plugin_wiring.create_plugins_env(env, engine.plugins),
         )
         await restore_volumes(env.volumes)
-        if not await engine.records.load("network"):  # empty only in a new database
+        # Only a new database has no network.
+        if guard.is_loss_accepted or not await engine.records.load("network"):
             await adopt_directories(env.volumes)
+            await asyncio.to_thread(guard.withdraw_consent)
         resources.push_async_callback(shut_down_volumes, env.volumes)
         standby = create_standby(env.networks)
         resources.push_async_callback(standby.close)
@@ -205,6 +212,7 @@ async def _create_engine(
     resources: AsyncExitStack,
     cluster: ClusterProvider,
     log_keeper: LogKeeper | None,
+    guard: LossGuard,
 ) -> Engine:
     current = settings.current
     for directory in (current.data_root, current.exec_root):
@@ -212,6 +220,7 @@ async def _create_engine(
     records = await open_records(
         current.data_root / "engine.db",
         [current.data_root / "images", current.data_root / "layers"],
+        guard=guard,
     )
     resources.push_async_callback(records.close)
     clock = SystemClock()

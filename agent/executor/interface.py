@@ -164,8 +164,8 @@ class Executor(Protocol):
         """Stop the container, and kill it if it is still running after its grace period."""
         ...
 
-    async def remove(self, container_id: str) -> None:
-        """Force-remove the container and its anonymous volumes; a missing container is ignored."""
+    async def remove(self, container_id: str, *, keeps_volumes: bool = False) -> None:
+        """Force-remove the container, if it exists, and by default its anonymous volumes."""
         ...
 
 

@@ -1,8 +1,9 @@
 """The files of kept logs, and their index in memory. Every method blocks, and is thread-safe.
 
 A log keeps its names, `CONTAINER_ID.log` and `CONTAINER_ID.log.N[.gz]`, and `CONTAINER_ID.json`
-describes it. The description is written before the files are moved, and deleted before they are.
-After a crash, the engine repeats an interrupted move, and a file without a description is deleted.
+describes it. The description is written before the files are moved, and renamed to `.tmp` before
+they are deleted. After a crash, the engine repeats an interrupted move, and the store a deletion.
+A log whose description is lost stays until it expires, but no request selects it.
 """
 
 from __future__ import annotations
@@ -92,9 +93,12 @@ class KeptLogStore:
                 for file in list_log_files(container_path) if container_path else ():
                     file.unlink(missing_ok=True)
                 index = self._load()
-                self._unlink(container_id, [".json"])
+                description = self._directory / f"{container_id}.json"
+                with suppress(FileNotFoundError):
+                    description.replace(description.with_suffix(".tmp"))
                 stored = index.pop(container_id, None)
-            self._unlink(container_id, [suffix for suffix, _ in stored.files] if stored else [])
+            suffixes = [suffix for suffix, _ in stored.files] if stored else []
+            self._unlink(container_id, [*suffixes, ".tmp"])
 
     def cut(self, container_id: str, size_bytes: int) -> None:
         """Drop the oldest lines of a log, so that at most `size_bytes` remain."""
@@ -183,9 +187,12 @@ class KeptLogStore:
                 task = _DECODER.decode(document)
             except (msgspec.MsgspecError, UnicodeError):
                 log.warning("kept_logs.damaged", container_id=container_id)
-        if task is None or not logs or task.container_id != container_id:
-            self._unlink(container_id, files)
+        if not logs or (".tmp" in files and ".json" not in files):
+            self._unlink(container_id, sorted(files))  # `.tmp` comes last
             return None
+        if task is None or task.container_id != container_id:
+            removed_ns = (self._directory / (container_id + min(logs))).stat().st_mtime_ns
+            task = TaskLog(container_id=container_id, task_id="", removed_ns=removed_ns)
         self._unlink(container_id, files.keys() & {".tmp"})
         return StoredLog(task, _sort_files(logs))
 

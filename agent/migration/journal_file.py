@@ -25,7 +25,7 @@ class JournalFile:
             self.current = msgspec.json.decode(path.read_bytes(), type=MigrationJournal)
         except FileNotFoundError:
             self.current = MigrationJournal()
-        except msgspec.MsgspecError as error:
+        except (msgspec.MsgspecError, UnicodeError) as error:
             raise InvalidArgument(f"{path} is damaged: {error}") from error
 
     def record_image(self, old_id: str, new_id: str) -> None:

@@ -25,6 +25,7 @@ from agent.startup.tls import choose_tls
 from engine.runtime.core.seccomp import parse_profile
 from engine.settings import Settings
 from skep.api.auto_unlock import AutoUnlockSettings
+from skep.api.behavior_changes.v0_6 import EMPTIED_CONFIGURATION
 from skep.api.errors import InvalidArgument
 from skep.api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
 from skep.registry.core.settings import registry_warnings
@@ -94,16 +95,33 @@ def read_config(
     Errors:  InvalidConfiguration.
     """
     path = file or DEFAULT_FILE
+    file_values = read_file(path, must_exist=must_exist)
     config = build_with_flags(
-        read_file(path, must_exist=must_exist),
-        flags,
-        path,
-        lambda values: build_config(values, path, read_origin),
+        file_values, flags, path, lambda values: build_config(values, path, read_origin)
     )
-    if file is None or file.exists():
-        return config
-    warning = f"config-file: {file} does not exist; only flags and defaults are used"
-    return replace(config, warnings=(warning, *config.warnings))
+    warning = "" if file_values else _check_absent_settings(path, file is not None, config.origin)
+    return replace(
+        config,
+        origin=msgspec.structs.replace(config.origin, has_settings=bool(file_values)),
+        warnings=(warning, *config.warnings) if warning else config.warnings,
+    )
+
+
+def _check_absent_settings(path: Path, is_explicit: bool, origin: Origin) -> str:
+    """Return a warning, or "". Errors: InvalidConfiguration for a file that has become empty.
+
+    A full disk or a power cut empties a file, and the defaults have no policies and keep less.
+    """
+    consequence = "only flags and defaults are used"
+    if not path.exists():
+        is_expected = is_explicit or origin.has_settings
+        return f"config-file: {path} does not exist; {consequence}" if is_expected else ""
+    if not origin.has_settings or path.read_bytes().strip():
+        return ""
+    problem = f"{path} is empty, but had settings at the last start"
+    if EMPTIED_CONFIGURATION.is_disabled_at(origin.compatibility_level):
+        return f"config-file: {problem}; {consequence}"
+    raise InvalidConfiguration(f"{problem}: put them back, or write {{}} to use the defaults")
 
 
 def build_with_flags(

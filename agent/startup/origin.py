@@ -18,7 +18,7 @@ from agent.startup.core.root_claim import REMAPPED_ROOT_NAME
 from engine.settings import LiveSettings, Settings
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import Internal
-from skep.process.atomic_files import replace_file
+from skep.process.mirrored_file import DECODE_ERRORS, MirroredFile
 
 log = structlog.get_logger(__name__)
 
@@ -32,11 +32,13 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     has_exact_registry_ports:  an insecure registry with no port matches only 443, as in 0.2.0.
     compatibility_level:       the release whose behaviour to keep. Files written by 0.3.0 lack
                                this field, so it defaults to that release.
+    has_settings:              the configuration file had settings at the last start.
     """
 
     allows_anonymous_tls: bool = False
     has_exact_registry_ports: bool = False
     compatibility_level: CompatibilityLevel = CompatibilityLevel.V0_3
+    has_settings: bool = False
 
 
 class _OriginFile(Origin, frozen=True, kw_only=True):
@@ -63,13 +65,13 @@ def read_origin(data_root: Path) -> Origin:
         roots = [data_root, *_list_remapped_roots(data_root)]
         for root in roots:
             with suppress(FileNotFoundError):
-                return _decode((root / _FILE).read_bytes())
+                return MirroredFile(root / _FILE).read(_decode)
         if any((root / "build").exists() for root in roots):  # 0.2.0 always creates this directory
             return _STRICT_ORIGIN
         # An engine-id file without that directory means that 0.1.0 created the data root.
         if any((root / "engine-id").exists() for root in roots):
             return Origin(allows_anonymous_tls=True, compatibility_level=CompatibilityLevel.V0_2)
-    except (OSError, msgspec.MsgspecError):
+    except (OSError, *DECODE_ERRORS):
         return _STRICT_ORIGIN
     return NEW_ORIGIN
 
@@ -78,8 +80,7 @@ def write_origin(data_root: Path, origin: Origin) -> None:
     """Write origin.json. A failure is only logged; the next startup uses `_STRICT_ORIGIN`."""
     path, content = data_root / _FILE, _encode(origin)
     try:
-        if not path.exists() or path.read_bytes() != content:
-            replace_file(path, content)
+        MirroredFile(path).write(content)
     except OSError as error:
         log.warning("daemon.origin_not_recorded", path=str(path), error=error.strerror)
 
@@ -95,7 +96,7 @@ async def set_node_level(settings: LiveSettings, level: CompatibilityLevel) -> N
 
     def write() -> None:
         origin = msgspec.structs.replace(read_origin(data_root), compatibility_level=level)
-        replace_file(data_root / _FILE, _encode(origin))
+        MirroredFile(data_root / _FILE).write(_encode(origin))
 
     try:
         await asyncio.to_thread(write)

@@ -42,7 +42,7 @@ from skep.pki.certificates import (
 )
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate, UnusableKey
-from skep.pki.keyring import KEY_FILE, unwrap
+from skep.pki.keyring import KEY_FILE, DamagedKeys, unwrap
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
 from skep.pki.tokens import parse_join_token, parse_unlock_key, root_digest
 from skep.process.backoff import Backoff, RandomSource
@@ -243,6 +243,8 @@ class NodeCertificates:
         self._set_public_certificate(*public)
         if self._passphrase is None:
             keys = await self._store.read_manager_keys()
+            if keys is None and await self._store.is_key_encrypted():
+                raise DamagedKeys(KEY_FILE, "is missing")
             if keys is not None and not keys.is_locked:
                 self._passphrase = unwrap(keys, None, KEY_FILE).node_key
         is_unlocked = self._passphrase is not None or not await self._store.is_key_encrypted()

@@ -24,6 +24,10 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
 
+async def _do_nothing() -> None:
+    pass
+
+
 class MembershipBusy(Unavailable):
     """Another change of the node's membership has not ended."""
 
@@ -45,6 +49,7 @@ class SwarmMembership:
         self.node: SwarmNode | None = None
         # Why the node could not rejoin its swarm after a daemon restart.
         self.error = ""
+        self.has_damaged_files = False
         self.address_problems: Sequence[NodeProblem] = ()
         self._replaced = Notifier()
         self._failure = ""
@@ -125,6 +130,7 @@ class SwarmEnv:
     remove_tasks:        removes the task containers of the given node id (of any node if ""),
                          and the swarm's other resources; failures are logged.
     prestart_manager:    a context manager that starts a manager process early, for the node to use.
+    delete_kept_logs:    deletes the logs of a former swarm's tasks.
     join_timeout_s:      how long a client waits for a join.
     manager_timeout_s:   how long a client waits for a new swarm's first session, for a response
                          from the local manager, or for another command's end.
@@ -149,6 +155,7 @@ class SwarmEnv:
         nullcontext
     )
     has_auto_unlock: bool = False
+    delete_kept_logs: Callable[[], Awaitable[None]] = _do_nothing
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0
     recovery_timeout_s: float = 600.0

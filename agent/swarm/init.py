@@ -12,7 +12,7 @@ from agent.swarm.core.address_change import find_sources, list_lost_addresses
 from agent.swarm.core.node_state import SavedNodeState, initial_state
 from agent.swarm.core.swarm_status import ManagerPhase
 from agent.swarm.env import SwarmEnv
-from agent.swarm.leave import discard_node
+from agent.swarm.leave import clear_former_swarm, discard_node
 from agent.swarm.node import SwarmNode
 from skep.api.errors import Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
@@ -93,7 +93,7 @@ async def init(
             BackupKey=backup_key,
             IsFromRepository=is_from_repository,
         )
-        await env.file.clear_leftovers()
+        await clear_former_swarm(env)
         timeout_s = env.recovery_timeout_s if backup else env.manager_timeout_s
         mode = CreateSwarm(msgspec.json.encode(init_input))
         return await _create_swarm(env, state, mode, timeout_s)
@@ -104,6 +104,7 @@ async def _create_swarm(
 ) -> str:
     node = None
     try:
+        await env.file.mark_unfinished()
         node = await env.new_node(state)
         env.membership.error = ""
         env.membership.node = node

@@ -12,7 +12,7 @@ from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.core.address_change import find_sources
 from agent.swarm.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.swarm.env import SwarmEnv
-from agent.swarm.leave import discard_node
+from agent.swarm.leave import clear_former_swarm, discard_node
 from agent.swarm.ports.certificates import SourceAddress
 from agent.swarm.ports.manager import ManagerArguments
 from skep.api.errors import InvalidArgument, SkepError
@@ -50,7 +50,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         listen, data_path = request.ListenAddr, request.DataPathAddr
         addresses = choose_addresses(host_interfaces, listen, advertise, data_path, source)
         sources = find_sources(host_interfaces, addresses, listen, request.AdvertiseAddr, data_path)
-        await env.file.clear_leftovers()
+        await clear_former_swarm(env)
         pending = PendingJoin(
             remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
         )

@@ -13,7 +13,12 @@ from agent.swarm.node import SwarmNode
 from agent.swarm.ports.manager import ManagerRequest, fetch
 from skep.api.errors import Internal, SkepError
 from skep.api.reasons.errors import ErrorReason, parse_error_message
-from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
+from skep.api.swarm_errors import (
+    AlreadyInSwarm,
+    CannotLeaveWhileLocked,
+    CutOffManagerLeaves,
+    NotInSwarm,
+)
 from skep.api.types.swarm import DEMOTED_HEADER
 from skep.process.tasks import wait_first
 
@@ -40,7 +45,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
             await env.file.back_up()
             await env.remove_tasks("")
             await env.file.clear()
-            env.membership.error = ""
+            env.membership.error, env.membership.has_damaged_files = "", False
             return
         await node.wait_for_status()
         if not force:
@@ -55,6 +60,14 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
             await env.remove_tasks(node_id)
         await _forget_node(env)
         await node.announce_leave()
+
+
+async def clear_former_swarm(env: SwarmEnv) -> None:
+    """Prepare an init or a join. Errors: AlreadyInSwarm, and those of `clear_leftovers`."""
+    if env.membership.has_damaged_files:  # a script may take the node's error for a new machine
+        raise AlreadyInSwarm
+    await env.file.clear_leftovers()
+    await env.delete_kept_logs()
 
 
 async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:

@@ -433,6 +433,9 @@ class SwarmNode:
         """
         pending = self.state.pending
         await self._env.certificates.load()
+        if pending is None and self._env.certificates.role is None:
+            # Without a role, the node would delete its manager's state as after a demotion.
+            raise DamagedState(f"this node's certificate is missing in {self.directory}")
         failures = 0
         while pending is not None and self._env.certificates.role is None:
             try:

@@ -102,7 +102,7 @@ async def _resume_backup(env: SwarmEnv, backup: Path) -> str:
 
 async def _leave_unusable_swarm(env: SwarmEnv) -> None:
     _check_membership(env)
-    if env.membership.node is not None:
+    if env.membership.node is not None or env.membership.has_damaged_files:
         await leave(env, force=True)
 
 

@@ -8,6 +8,7 @@ from agent.swarm.address_watcher import update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from skep.api.errors import SkepError
+from skep.api.swarm_errors import DamagedState
 
 log = structlog.get_logger(__name__)
 
@@ -15,19 +16,19 @@ log = structlog.get_logger(__name__)
 async def resume(env: SwarmEnv) -> None:
     """Rejoin the swarm, if the node was in one. Returns before the node is ready, and never fails.
 
-    If the saved state is unreadable, `docker info` shows the error. Files left by an interrupted
-    init or leave are deleted.
+    If the saved state is unreadable, `docker info` shows the error. Files are deleted only if they
+    are marked as those of an interrupted init or leave.
     """
     async with env.membership.lock:
         try:
-            state = await env.file.load()
+            state = await env.file.recover()
             if state is None:
-                await env.file.clear()
                 return
             node = await env.new_node(await update_saved_addresses(env, state))
         except SkepError as error:
             log.exception("swarm.not_resumed")
             env.membership.error = error.message
+            env.membership.has_damaged_files = isinstance(error, DamagedState)
             return
         env.membership.node = node
         node.start(ResumeSwarm())

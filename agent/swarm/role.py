@@ -50,10 +50,8 @@ class RoleReconciler:
         if first_ready is not None:
             await self._run_as_manager(arguments, first_ready)
         elif self._certificates.role is NodeRole.MANAGER:
-            join = tuple(self._join_addresses())
-            if await self._file.has_manager():
-                # The manager needs the others only if it stopped between its log and its join.
-                join = tuple(address for address in join if address != arguments.advertise)
+            # It needs the others only before its join. The only manager must not start a new log.
+            join = tuple(other for other in self._join_addresses() if other != arguments.advertise)
             await self._run_as_manager(replace(resume_arguments, join=join))
         while True:
             # Delete the manager's state even if the node was promoted again while its manager was

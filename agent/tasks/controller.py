@@ -348,13 +348,13 @@ class TaskController:
             grace_s = _HOST_PORT_GRACE_S if has_host_port else 0.0
             await self._env.executor.wait_drained(container_id, grace_s)
 
-    async def remove(self) -> None:
+    async def remove(self, *, keeps_volumes: bool = False) -> None:
         """Stop the task, and remove its container and files, if they exist."""
         await self.shut_down()
         container_id = self.container_id
         if container_id is not None:
             volumes = self.list_unnamed_volumes()
-            await self._env.executor.remove(container_id)
+            await self._env.executor.remove(container_id, keeps_volumes=keeps_volumes)
             for volume in volumes:
                 await self._env.executor.remove_stray_volume(volume)
 

@@ -338,10 +338,10 @@ class EngineExecutor:
         with suppress(NotModified):
             await stop(self._env, container_id)
 
-    async def remove(self, container_id: str) -> None:
-        """Remove the container and its anonymous volumes."""
+    async def remove(self, container_id: str, *, keeps_volumes: bool = False) -> None:
+        """Remove the container, and by default its anonymous volumes."""
         with suppress(NoSuchContainer):
-            await remove(self._env, container_id, force=True, volumes=True)
+            await remove(self._env, container_id, force=True, volumes=not keeps_volumes)
         self._overlay.preallocated_ids.discard(container_id)
 
     async def _pull_or_refresh(

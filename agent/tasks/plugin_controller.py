@@ -107,7 +107,7 @@ class PluginController:
     async def remove_files(self) -> None:
         """Do nothing: the task has no files."""
 
-    async def remove(self) -> None:
+    async def remove(self, *, keeps_volumes: bool = False) -> None:
         """Remove the plugin, unless the service has another task on this node."""
         service_ids = self._tasks.service_ids
         service_ids.pop(self._task.ID, None)

@@ -87,8 +87,8 @@ class RuntimeController(Protocol):
     async def remove_files(self) -> None:
         """Delete the secrets and configs of a task that has ended."""
 
-    async def remove(self) -> None:
-        """Stop the task, and remove all of its resources from this node."""
+    async def remove(self, *, keeps_volumes: bool = False) -> None:
+        """Stop the task, and remove its resources, by default also its anonymous volumes."""
 
 
 class TaskRunner:
@@ -112,6 +112,7 @@ class TaskRunner:
         self.settings_monitor: SettingsMonitor | None = None
         self.status = status
         self._controller = controller
+        self.is_forgotten = False
         self._now = now
         self._on_status = on_status
         self._changed = Notifier()
@@ -153,7 +154,7 @@ class TaskRunner:
 
     async def remove(self) -> None:
         """Remove the task's container and files. Errors: SkepError."""
-        await self._controller.remove()
+        await self._controller.remove(keeps_volumes=self.is_forgotten)
 
     async def abort(self, reason: str) -> None:
         """Fail a task that cannot continue."""

@@ -129,6 +129,7 @@ class TaskWorker:
         # Tasks and networks not yet persisted, because the session was lost or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
+        self._unrecorded_task_ids: set[str] = set()
         self._credentials = TaskCredentials(
             env.credential_files,
             env.clock,
@@ -263,8 +264,13 @@ class TaskWorker:
         for task_id in current.tasks:
             self._start_runner(task_id)
         # This also removes tasks that were restored from disk but are no longer assigned.
+        is_complete = any(message.is_complete for message in messages)
         for task_id in [id_ for id_ in self._runners if id_ not in current.tasks]:
-            self._start_removal(task_id)
+            self._start_removal(task_id, is_complete=is_complete)
+        for task_id in self._unrecorded_task_ids - current.tasks.keys():
+            self._credentials.release(task_id)
+            await self._env.files.remove(task_id)
+        self._unrecorded_task_ids = set()
 
     async def _store_unsaved(self) -> None:
         task_ids = [task_id for task_id in self._unsaved_task_ids if task_id in self._runners]
@@ -331,7 +337,11 @@ class TaskWorker:
         active_task_ids = {
             task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)
         }
-        for task_id in await self._env.files.list_task_ids() - active_task_ids:
+        file_task_ids = await self._env.files.list_task_ids()
+        # If tasks.db was lost, these tasks may still run. The first assignments decide.
+        self._unrecorded_task_ids = file_task_ids - stored.tasks.keys()
+        active_task_ids |= self._unrecorded_task_ids
+        for task_id in file_task_ids - active_task_ids:
             await self._env.files.remove(task_id)
         await self._env.sockets.close_all()  # each runner opens its task's socket again
         assert self._group is not None
@@ -429,9 +439,11 @@ class TaskWorker:
                 _run_supervised(runner), name=f"task:{task_id}"
             )
 
-    def _start_removal(self, task_id: str) -> None:
+    def _start_removal(self, task_id: str, *, is_complete: bool) -> None:
         assert self._group is not None
         runner = self._runners.pop(task_id)
+        # The node has seen no order to stop it, so the managers may have gone back to an old state.
+        runner.is_forgotten = is_complete and runner.task.DesiredState <= TaskState.COMPLETE
         self._removed_runners.add(runner)
         self._reporter.forget(task_id)
         self._group.create_task(

@@ -32,12 +32,14 @@ from sqlalchemy import (
     Table,
     bindparam,
     delete,
+    inspect,
     select,
 )
 from sqlalchemy.dialects.sqlite import insert
 from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
 from engine.adapters.filesystems import sync_filesystems
+from engine.adapters.lost_records import CONSENT_FILE, LossGuard
 from engine.ports.records import RecordChange, RecordKind
 from skep.api.errors import Internal
 from skep.process.sqlite import (
@@ -90,8 +92,8 @@ class DatabaseTexts(NamedTuple):
 
 _ENGINE_TEXTS = DatabaseTexts(
     name="the engine's database",
-    recovery="create an empty file in its place. The daemon then starts with its local volumes, "
-    "but without containers, images or networks",
+    recovery=f"create the empty files engine.db and {CONSENT_FILE} there. The daemon then starts "
+    "with its local volumes, but deletes all containers, images and networks",
 )
 
 
@@ -163,7 +165,9 @@ class DatabaseRecords:
         executor: ThreadPoolExecutor,
         file_directories: Sequence[Path],
         texts: DatabaseTexts,
+        guard: LossGuard | None,
     ) -> None:
+        self._guard = guard
         self._texts = texts
         self._file_directories = file_directories
         self._synchronous = "NORMAL"
@@ -246,7 +250,8 @@ class DatabaseRecords:
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
         """Commit the changes atomically; consecutive upserts or deletes share one statement."""
-        synchronous = "FULL" if any(change.needs_sync for change in changes) else "NORMAL"
+        needs_sync = any(change.needs_sync for change in changes)
+        synchronous, guard = ("FULL", self._guard) if needs_sync else ("NORMAL", None)
         with self._connection.begin():
             # SQLite begins the transaction at the first write, so the pragma is still allowed here.
             if synchronous != self._synchronous:
@@ -258,40 +263,50 @@ class DatabaseRecords:
                     for change in group
                 ]
                 self._connection.execute(_DELETE if is_delete else _UPSERT, rows)
+            if guard is not None:
+                self._connection.exec_driver_sql(f"PRAGMA user_version = {guard.sequence + 1}")
+        if guard is not None:
+            guard.record_commit()
 
     def _close(self) -> None:
         self._executor.shutdown(wait=True)
         self._connection.close()
+        if self._guard is not None:
+            self._guard.close()
 
 
 async def open_records(
-    path: Path, file_directories: Sequence[Path] = (), texts: DatabaseTexts = _ENGINE_TEXTS
+    path: Path,
+    file_directories: Sequence[Path] = (),
+    texts: DatabaseTexts = _ENGINE_TEXTS,
+    guard: LossGuard | None = None,
 ) -> DatabaseRecords:
     """Open the database; create or migrate it if necessary.
 
     `file_directories` contain the files that records refer to; `sync_files` flushes them.
+    `guard` refuses a database that has lost records.
 
     Errors:  Internal if the file is corrupt, was written by a newer Skep, or cannot be opened. The
              file is left unchanged, so that its content can still be recovered.
     """
     executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
     try:
-        connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path, texts)
+        connection = await asyncio.wrap_future(executor.submit(_open, path, texts, guard))
     except BaseException:
         executor.shutdown(wait=False)
         raise
-    return DatabaseRecords(path, connection, executor, file_directories, texts)
+    return DatabaseRecords(path, connection, executor, file_directories, texts, guard)
 
 
-def _open(path: Path, texts: DatabaseTexts) -> Connection:
+def _open(path: Path, texts: DatabaseTexts, guard: LossGuard | None) -> Connection:
     try:
+        sequence, has_records = _inspect(path, texts)
+        if guard is not None:
+            guard.check(sequence, has_records=has_records)
         path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
         path.touch(mode=0o600, exist_ok=True)
         with ExitStack() as on_error:
             connection = on_error.enter_context(open_database(path, "rw", _PRAGMAS))
-            with connection.begin():
-                if corruption := find_corruption(connection):
-                    raise _corruption_error(path, texts, corruption)
             migrate(connection, MIGRATIONS)
             on_error.pop_all()
     except NewerSchema as error:
@@ -302,6 +317,22 @@ def _open(path: Path, texts: DatabaseTexts) -> Connection:
     except (SQLAlchemyError, OSError) as error:
         raise _translate_error(path, texts, error) from error
     return connection
+
+
+def _inspect(path: Path, texts: DatabaseTexts) -> tuple[int, bool]:
+    """Check the file; return its last synced transaction's number, and whether it has records.
+
+    Nothing is written: SQLite would delete an empty file's write-ahead log, and apply another's.
+    """
+    if not path.exists() or not path.stat().st_size:
+        return 0, False
+    # Only a writer can undo an interrupted creation, which precedes the write-ahead log.
+    with open_database(path, "rw" if Path(f"{path}-journal").exists() else "ro") as connection:
+        if corruption := find_corruption(connection):
+            raise _corruption_error(path, texts, corruption)
+        sequence = connection.exec_driver_sql("PRAGMA user_version").scalar_one()
+        has_table = inspect(connection).has_table(RECORDS.name)
+        return sequence, has_table and bool(connection.scalar(select(RECORDS.c.kind).limit(1)))
 
 
 def _resolve_future(committed: asyncio.Future[None], failure: Internal | None) -> None:

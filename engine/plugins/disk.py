@@ -96,7 +96,7 @@ class PluginDisk:
         for path in self._root.glob(f"*/{_RECORD}"):
             try:
                 records.append(msgspec.json.decode(path.read_bytes(), type=PluginRecord))
-            except (OSError, msgspec.MsgspecError) as error:
+            except (OSError, msgspec.MsgspecError, UnicodeError) as error:
                 log.warning("plugin.record_unreadable", path=str(path), reason=str(error))
             else:
                 self.delete_unused_content(records[-1])

@@ -47,6 +47,11 @@ class TrustEnforcer:
         """Whether the node has any policy."""
         return bool(self._swarm_document) or self._settings.current.trust_policy is not None
 
+    @property
+    def has_swarm_policy(self) -> bool:
+        """Whether a swarm has given the node a policy."""
+        return bool(self._swarm_document)
+
     async def load(self) -> None:
         """Load the stored swarm policy, which applies even while no manager is reachable."""
         documents = await self._records.load("trust policy")

@@ -33,7 +33,7 @@ async def adopt_directories(env: VolumesEnv) -> None:
 
 
 def _parse_note(name: str, note: bytes, now: str) -> VolumeRecord:
-    with suppress(msgspec.MsgspecError):
+    with suppress(msgspec.MsgspecError, UnicodeError):
         record = msgspec.json.decode(note, type=VolumeRecord)
         # With another name, the note predates a rename, and may mark live data as a staging volume.
         if record.name == name:

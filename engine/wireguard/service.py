@@ -114,7 +114,7 @@ class WireGuard:
             self.config = self._saved = await asyncio.to_thread(self._env.state_files.load_config)
             if self.config is not None:
                 check_config(self.config)
-        except (OSError, msgspec.DecodeError, InvalidArgument) as error:
+        except (OSError, msgspec.DecodeError, UnicodeError, InvalidArgument) as error:
             log.warning("wireguard.config_unreadable", error=str(error))
             # WireGuard was on, so the tunnels must not fall back to cleartext.
             self.config = WireGuardConfig(Address="")

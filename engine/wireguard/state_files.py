@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from engine.wireguard.core.mtu import DEFAULT_MTU, MIN_MTU
 from skep.api.types.wireguard import WireGuardConfig
 from skep.process.atomic_files import replace_file
+from skep.process.mirrored_file import DECODE_ERRORS, MirroredFile
 
 _ENDPOINT: Final = r"^(\d+(\.\d+){3}|\[\S+\]):\d+$"
 
@@ -32,25 +33,26 @@ class StateFiles:
 
     def __init__(self, directory: Path) -> None:
         self.config_path = directory / "config.json"
+        self._config = MirroredFile(self.config_path)
         self._paths_path = directory / "paths.json"
 
     def load_config(self) -> WireGuardConfig | None:
-        """Return the saved configuration, if any. Errors: OSError, msgspec.DecodeError."""
+        """Return the saved configuration, if any. Errors: OSError, DECODE_ERRORS."""
         try:
-            return msgspec.json.decode(self.config_path.read_bytes(), type=WireGuardConfig)
+            return self._config.repair(msgspec.json.Decoder(WireGuardConfig).decode)
         except FileNotFoundError:
             return None
 
     def save_config(self, config: WireGuardConfig) -> None:
         """Save the configuration. Errors: OSError."""
         self.config_path.parent.mkdir(mode=0o700, exist_ok=True)
-        replace_file(self.config_path, msgspec.json.encode(config))
+        self._config.write(msgspec.json.encode(config))
 
     def load_paths(self) -> LearnedPaths:
         """Return the saved paths; none if the file is unreadable, since they can be found again."""
         try:
             return msgspec.json.decode(self._paths_path.read_bytes(), type=LearnedPaths)
-        except (OSError, msgspec.DecodeError):
+        except (OSError, *DECODE_ERRORS):
             return LearnedPaths()
 
     def save_paths(self, paths: LearnedPaths) -> None:
@@ -59,6 +61,6 @@ class StateFiles:
 
     def remove_directory(self) -> None:
         """Delete all files, including the keys. Errors: OSError."""
-        self.config_path.unlink(missing_ok=True)
+        self._config.delete()
         with suppress(FileNotFoundError):
             shutil.rmtree(self.config_path.parent)

@@ -22,6 +22,7 @@ from manager.standalone.certificate import request_certificate
 from manager.startup.options import InitConfig, ManagerOptions, parse_init_config
 from manager.state.directory import StateDirectory
 from skep.api.errors import Conflict, InvalidArgument, SkepError
+from skep.api.swarm_errors import DamagedState
 from skep.api.types.nodes import NodeAvailability
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
@@ -49,7 +50,7 @@ async def choose_start_mode(
 
     Unless the result is an init, the manager has a node certificate when this returns.
 
-    Errors:  NoManagerToJoin; Conflict for a worker token.
+    Errors:  NoManagerToJoin; Conflict for a worker token; DamagedState.
     """
     await asyncio.to_thread(state.clear_unfinished)
     other_peers = tuple(peer for peer in options.peers if peer != options.advertise)
@@ -57,6 +58,8 @@ async def choose_start_mode(
         if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)
         return replace(options, join=other_peers)
+    if await state.has_log():  # a new start would be marked as unfinished, and so delete the log
+        raise DamagedState(f"{state.directory} holds a manager's log, but not its certificate")
     await asyncio.to_thread(state.remove_force_marker)  # meaningless without state
     attempts = 0
     while True:

@@ -44,6 +44,7 @@ from skep.api.ids import new_object_id
 from skep.api.swarm_errors import SwarmLocked
 from skep.pki.certificates import CertificateRole, Identity, new_csr
 from skep.pki.channels import Credentials
+from skep.pki.keyring import KEY_FILE, DamagedKeys
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import PrepareChannels
 from skep.process.clock import Clock
@@ -86,6 +87,8 @@ async def bootstrap(
             unlock_key = await fetch_unlock_key(credentials, options.join, prepare_channels, clock)
         return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
+        if not await state.is_locked():
+            raise DamagedKeys(str(state.directory / KEY_FILE), "is missing")
         raise SwarmLocked
     raft_log = await state.open(local_member, force=options.force_new_cluster)
     return BootstrapResult(identity, raft_log)

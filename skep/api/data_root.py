@@ -10,6 +10,7 @@ DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
 OWN_ENTRIES: Final = (
     *("engine.db", "engine.db-reserve", "engine.db-shm", "engine.db-wal", "engine.db-journal"),
+    *("engine.db-mark", "origin.json.copy", "origin.json.copy.new", "origin.json.damaged"),
     *("daemon.lock", "engine-id", "origin.json", "api-port.json", "origin.json.new"),
     *("api-port.json.new", "audit", "build", "cluster-volumes", "containers", "docker"),
     *("gateway-logs", "image", "images", "kept-logs", "layers", "migration", "overlay2", "plugins"),

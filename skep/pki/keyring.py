@@ -34,8 +34,8 @@ _VERSION = 1
 class DamagedKeys(DamagedState):
     """keys.json is corrupt, so the manager's data cannot be decrypted."""
 
-    def __init__(self, path: str) -> None:
-        super().__init__(f"{path} is damaged: without it this manager's data cannot be decrypted")
+    def __init__(self, path: str, problem: str = "is damaged") -> None:
+        super().__init__(f"{path} {problem}: without it this manager's data cannot be decrypted")
 
 
 class WrappedKey(Struct, frozen=True):

@@ -80,7 +80,7 @@ async def test_swarm_directory_with_stale_skep_files_is_reused(tmp_path: Path) -
     await file.clear_leftovers()
     await file.save(SavedNodeState(listen="127.0.0.1:1", advertise="127.0.0.1:1", local=""))
 
-    assert _list_files(tmp_path / "swarm") == ["node.json"]
+    assert _list_files(tmp_path / "swarm") == ["node.json", "node.json.copy"]
 
 
 def test_removing_certificates_keeps_foreign_files(tmp_path: Path) -> None:

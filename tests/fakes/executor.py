@@ -56,6 +56,7 @@ class FakeExecutor:
     stop_exit_code: int = 143
     remounted: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
+    removed_without_volumes: list[str] = field(default_factory=list)
     volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
     image_volumes: list[str] = field(default_factory=list)
     paths: set[str] = field(default_factory=set)
@@ -182,11 +183,13 @@ class FakeExecutor:
         container.stops += 1
         container.finish(self.stop_exit_code)
 
-    async def remove(self, container_id: str) -> None:
+    async def remove(self, container_id: str, *, keeps_volumes: bool = False) -> None:
         """Remove the container, or raise the next prepared error."""
         if self.remove_errors:
             raise self.remove_errors.pop(0)
         self.removed.append(container_id)
+        if keeps_volumes:
+            self.removed_without_volumes.append(container_id)
         self.remove_externally(container_id)
 
     def remove_externally(self, container_id: str) -> None:

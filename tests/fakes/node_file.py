@@ -22,6 +22,13 @@ class FakeNodeFile:
         """Return the stored state."""
         return self.state
 
+    async def recover(self) -> SavedNodeState | None:
+        """Return the stored state."""
+        return await self.load()
+
+    async def mark_unfinished(self) -> None:
+        """Do nothing: no crash interrupts the fake."""
+
     async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state."""
         if self.is_disk_full:

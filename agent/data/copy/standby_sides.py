@@ -53,5 +53,5 @@ def _get_path(env: DataEnv, name: str) -> Path:
 def _read(path: Path) -> StandbyPass | None:
     try:
         return msgspec.json.decode(path.read_bytes(), type=StandbyPass)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except (FileNotFoundError, msgspec.DecodeError, UnicodeError):
         return None

@@ -117,7 +117,7 @@ async def recover_hooks(env: DataEnv) -> None:
     for path in await asyncio.to_thread(list, (env.data_root / _JOURNAL).glob("*.json")):
         try:
             entry = msgspec.json.decode(await asyncio.to_thread(path.read_bytes), type=_Entry)
-        except (OSError, msgspec.DecodeError) as error:
+        except (OSError, msgspec.DecodeError, UnicodeError) as error:
             log.warning("volumes.hook_journal_unreadable", path=str(path), error=str(error))
             continue
         if entry.started and entry.started == await asyncio.to_thread(_read_start_time, entry.pid):

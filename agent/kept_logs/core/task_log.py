@@ -16,6 +16,7 @@ FORMAT_VERSION: Final = 1
 class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
     """Names and authorizes a log once its task and service are gone. Stored beside the log.
 
+    task_id:      "" if the description was lost, and with it who may read the log.
     stack:        the stack in the service's labels, if the same stack owns the service.
     owner:        the stack that owns the service.
     scope:        the identity of the owner's scope when the container was created, if any.
@@ -46,7 +47,7 @@ class TaskLog(Struct, frozen=True, kw_only=True, gc=False):
 
 def is_selected(log: TaskLog, selector: KeptLogSelector) -> bool:
     """Return whether a log passes a selector's filters, and its user may access the log."""
-    if log.preview_id in selector.ended_previews:
+    if not log.task_id or log.preview_id in selector.ended_previews:
         return False
     if selector.task and not matches_task_ref(log.task_id, selector.task):
         return False

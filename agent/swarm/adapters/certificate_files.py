@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from skep.api.errors import Internal
+from skep.api.swarm_errors import DamagedState
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.channels import Credentials
 from skep.pki.join import delete_join_csr, load_or_create_join_csr
@@ -56,7 +57,13 @@ class DiskCertificates:
         return await _run_in_thread(lambda: load_or_create_join_csr(self._directory))
 
     def _read_certificates(self) -> tuple[bytes, bytes] | None:
-        return self._files.read_certificates() if self._files.exist() else None
+        if not self._files.exist():
+            return None
+        try:
+            self._files.needs_passphrase()
+            return self._files.read_certificates()
+        except FileNotFoundError as error:
+            raise DamagedState(f"{error.filename} is missing") from error
 
     def _replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
         self._files.replace(credentials, passphrase)

@@ -16,7 +16,9 @@ import structlog
 from agent.swarm.adapters.state_backups import check_backup, create_backup, restore_backup
 from agent.swarm.core.node_state import VERSION, SavedNodeState
 from skep.api.errors import Conflict, Internal
-from skep.process.atomic_files import fsync_paths, replace_file
+from skep.api.swarm_errors import DamagedState
+from skep.process.atomic_files import fsync_paths, write_file
+from skep.process.mirrored_file import DECODE_ERRORS, MirroredFile
 from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -33,6 +35,8 @@ _MANAGER_FILES = (
     "unlock.json",
     "keys.json",
 )
+_UNFINISHED = "unfinished"
+_IDENTITY_FILES = (_RAFT_LOG, "keys.json", "certificates/node.crt", "certificates/node.key")
 _HISTORY = "history"
 _CERTIFICATE_FILE_PATTERN = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
 # Maps each directory, innermost first, to a pattern for the files that the agent and the manager
@@ -43,26 +47,41 @@ _SKEP_FILE_PATTERNS = {
     "certificates": _CERTIFICATE_FILE_PATTERN,
     _HISTORY: re.compile(r"[0-9]+-[0-9]+|step\.new"),
     ".": re.compile(
-        r"node\.(json|new)|((keys|unlock)\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
+        r"node\.(new|json(\.copy(\.new)?|\.damaged)?)|"
+        r"((keys|unlock)\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
     ),
 }
 _LOST_AND_FOUND = "lost+found"
+_DECODER = msgspec.json.Decoder(SavedNodeState)
+_LOST_FILE_HINT = (
+    "Nothing was deleted: put it back from a backup, or write it anew, and restart the daemon "
+    '("Files are damaged" in docs/reference/recovery.md)'
+)
 
 
 class DiskNodeFile:
     """Implements `NodeFile`.
 
-    node.json marks the node as a member. It is written last and deleted first, so that a crash
-    leaves no partial membership.
+    node.json marks the node as a member, and has a copy. Without it, only the file `unfinished`
+    permits deleting the others: an init creates that file first, and a leave deletes it last.
     """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self._path = directory / "node.json"
+        self._file = MirroredFile(directory / "node.json")
+        self._unfinished = directory / _UNFINISHED
 
     async def load(self) -> SavedNodeState | None:
         """Read the stored state."""
         return await self._run_in_thread("read", self._load)
+
+    async def recover(self) -> SavedNodeState | None:
+        """Like `load`, and repair node.json, or complete an interrupted init or leave."""
+        return await self._run_in_thread("read", self._recover)
+
+    async def mark_unfinished(self) -> None:
+        """Let the next start delete the files, unless `save` comes first."""
+        await self._run_in_thread("write", self._mark_unfinished)
 
     async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state."""
@@ -102,7 +121,9 @@ class DiskNodeFile:
     async def restore_backup(self, backup: Path) -> None:
         """Replace leftover state with a copy's files."""
         await self.clear_leftovers()
+        await self.mark_unfinished()
         await self._run_in_thread("restore", partial(restore_backup, backup, self.directory))
+        await self._run_in_thread("restore", self._mark_finished)
 
     async def clear_manager(self) -> None:
         """Delete the manager's files."""
@@ -120,33 +141,62 @@ class DiskNodeFile:
             raise Internal(f"cannot {action} {path}: {error.strerror}") from error
 
     def _load(self) -> SavedNodeState | None:
-        try:
-            raw = self._path.read_bytes()
-        except FileNotFoundError:
+        path = self._file.path
+        if self._is_unfinished():
             return None
         try:
-            state = msgspec.json.decode(raw, type=SavedNodeState)
-        except msgspec.MsgspecError as error:
-            raise Internal(
-                f"{self._path} is damaged ({error}): restore it from a backup, or remove "
-                f"{self.directory} to take this node out of its swarm"
-            ) from error
+            state = self._file.read(_DECODER.decode)
+        except FileNotFoundError as error:
+            if any((self.directory / name).exists() for name in _IDENTITY_FILES):
+                raise DamagedState(f"{path} is missing. {_LOST_FILE_HINT}") from error
+            return None
+        except DECODE_ERRORS as error:
+            raise DamagedState(f"{path} is damaged ({error}). {_LOST_FILE_HINT}") from error
         if state.version > VERSION:
-            raise Internal(f"{self._path} was written by a newer version of Skep")
+            raise Internal(f"{path} was written by a newer version of Skep")
         return state
+
+    def _recover(self) -> SavedNodeState | None:
+        if (state := self._load()) is not None:
+            self._file.repair(_DECODER.decode)
+            self._mark_finished()
+        elif self._is_unfinished():
+            self._clear()
+        return state
+
+    def _is_unfinished(self) -> bool:
+        return self._unfinished.exists() and not self._file.path.exists()
+
+    def _mark_unfinished(self) -> None:
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_file(self._unfinished, b"", 0o600)
+        fsync_paths(self.directory)
+
+    def _mark_finished(self) -> None:
+        if self._unfinished.exists():
+            self._unfinished.unlink()
+            fsync_paths(self.directory)
 
     def _save(self, state: SavedNodeState) -> None:
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         content = msgspec.json.format(msgspec.json.encode(state))
-        replace_file(self._path, content, temporary=self._path.with_suffix(".new"))
+        self._file.write(content, temporary=self._file.path.with_suffix(".new"))
+        self._mark_finished()
 
     def _clear(self) -> None:
         if not self.directory.exists():
             return
-        self._path.unlink(missing_ok=True)
+        try:
+            self._file.path.replace(self._unfinished)  # which needs no free space
+        except FileNotFoundError:
+            with suppress(OSError):  # after a crash, the command must then be repeated
+                self._unfinished.touch()
         fsync_paths(self.directory)
         for subdirectory, pattern in _SKEP_FILE_PATTERNS.items():
             _remove_matching(self.directory / subdirectory, pattern)
+        if self.directory.exists():
+            fsync_paths(self.directory)
+        _remove_matching(self.directory, re.compile(_UNFINISHED))
 
     def _list_unknown_files(self) -> list[str]:
         if not self.directory.exists():

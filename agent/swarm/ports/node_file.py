@@ -17,7 +17,18 @@ class NodeFile(Protocol):
         ...
 
     async def load(self) -> SavedNodeState | None:
-        """Return the stored state; None if the node is in no swarm. Errors: Internal."""
+        """Return the stored state; None if the node is in no swarm.
+
+        Errors:  Internal; DamagedState if it is damaged, or missing beside a member's other files.
+        """
+        ...
+
+    async def recover(self) -> SavedNodeState | None:
+        """Like `load`, and repair node.json, or complete an interrupted init or leave."""
+        ...
+
+    async def mark_unfinished(self) -> None:
+        """Let the next `recover` delete the files, unless `save` comes first. Errors: Internal."""
         ...
 
     async def save(self, state: SavedNodeState) -> None:

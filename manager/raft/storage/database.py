@@ -26,10 +26,10 @@ from sqlalchemy import (
 from sqlalchemy.dialects import sqlite
 
 from manager.raft.core.messages import Entry, EntryId
-from manager.raft.storage.commit_mark import CommitMark
 from manager.raft.storage.interface import StoredSnapshot, WriteBatch
 from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, SNAPSHOT, STATE
+from skep.process.commit_mark import CommitMark
 
 # Every write runs these two statements, so they are precompiled for the DB-API driver.
 _DIALECT = sqlite.dialect(paramstyle="named")

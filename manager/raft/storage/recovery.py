@@ -8,7 +8,7 @@ whereas one unavailable manager does not.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import msgspec
@@ -17,13 +17,13 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from manager.raft.core.messages import Entry, EntryId
 from manager.raft.storage.cipher import DecryptionFailed
-from manager.raft.storage.commit_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
 from manager.raft.storage.database import WRITE_PRAGMAS, RaftFile
 from manager.raft.storage.interface import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, METADATA, MIGRATIONS, SNAPSHOT, STATE
 from skep.api.errors import Internal
 from skep.process.atomic_files import fsync_paths
+from skep.process.commit_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
 from skep.process.sqlite import (
     SCHEMA,
     NewerSchema,
@@ -62,6 +62,8 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
 
 def has_database(path: Path) -> bool:
     """Return whether a log exists, even if damaged. A partially created log does not count."""
+    if _has_commits(_mark_path(path)):
+        return True
     if not path.exists():
         return False
     try:
@@ -83,6 +85,8 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
     with _translate_errors(path):
         if not path.exists():
             raise CorruptRecord("is missing")
+        if not path.stat().st_size:  # SQLite would delete its write-ahead log
+            raise CorruptRecord("is empty")
         if not _mark_path(path).exists():
             raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
         mark = CommitMark(_mark_path(path))
@@ -92,6 +96,17 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
         except BaseException:
             mark.close()
             raise
+
+
+def _has_commits(mark_path: Path) -> bool:
+    """Return whether a mark proves that its log was in use."""
+    try:
+        with closing(CommitMark(mark_path)) as mark:
+            return mark.read() > 0
+    except MarkLocked:
+        return True
+    except (OSError, MarkDamaged):
+        return False
 
 
 def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:

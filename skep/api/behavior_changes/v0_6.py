@@ -324,3 +324,27 @@ JUDGED_ROTATIONS: Final = _gated(
     "exits with 1; the version stays",
     affects=services(predicates.has_secrets_or_configs),
 )
+EMPTIED_CONFIGURATION: Final = _gated(
+    "a `daemon.json` that had settings at the last start, and is now empty",
+    "selects the defaults",
+    "is an error; `{}` selects them",
+    affects=no_object,
+    needs_swarm=False,
+)
+LOST_RECORDS: Final = BehaviorChange(
+    "an `engine.db` that is empty, or has lost its last changes",
+    "makes the daemon delete the containers and images without a record",
+    "stops the daemon's start, until the data root has the file `accept-lost-records`",
+    affects=no_object,
+    is_gated=False,
+    needs_swarm=False,
+    level=CompatibilityLevel.V0_6,
+)
+LOST_MEMBERSHIP: Final = BehaviorChange(
+    "a node that has lost files in `swarm/`",
+    "deletes the others, or its swarm's policies, at its start, or at an init or join",
+    "repairs itself, or keeps them in the state `error` until it leaves",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)

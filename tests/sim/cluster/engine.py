@@ -287,7 +287,7 @@ class SimulatedEngine:
             )
             await self.wait_exit(container_id)
 
-    async def remove(self, container_id: str) -> None:
+    async def remove(self, container_id: str, **_options) -> None:
         if (container := self.containers.get(container_id)) is not None:
             container.was_stopped = True
             self.end(container, 137)

@@ -82,7 +82,7 @@ async def test_cut_that_a_crash_interrupts_keeps_the_end(tmp_path, steps):
     assert ".tmp" not in world.list_files()
 
 
-async def test_damaged_description_is_dropped_and_a_newer_format_or_foreign_file_stays(tmp_path):
+async def test_damaged_description_hides_its_log_and_a_newer_format_or_foreign_file_stays(tmp_path):
     world = World(tmp_path)
     for task_id in ("damaged", "newer", "good"):
         await world.keep(task_id, encode((1, task_id)))
@@ -94,6 +94,6 @@ async def test_damaged_description_is_dropped_and_a_newer_format_or_foreign_file
     world.restart()
 
     assert await world.read() == ["good"]
-    assert len(world.list_files()) == 5
+    assert len(world.list_files()) == 7
     await world.keeper.clear()
     assert [file.name for file in tmp_path.glob("kept-logs/*")] == ["notes.txt"]

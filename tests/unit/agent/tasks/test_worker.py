@@ -338,6 +338,32 @@ async def test_tasks_survive_restart_without_managers() -> None:
     assert after.container.started == 1
 
 
+@pytest.mark.parametrize("is_complete", [True, False])
+async def test_task_that_the_managers_have_forgotten_leaves_its_anonymous_volumes(
+    harness: WorkerHarness, is_complete: bool
+) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+
+    message = AssignmentsMessage(removed=((AssignedTask, "t"),), is_complete=is_complete)
+    await harness.worker.apply_assignments([message])
+
+    await step_until(lambda: harness.executor.removed == [NAME])
+    assert harness.executor.removed_without_volumes == [NAME] * is_complete
+
+
+async def test_files_of_tasks_without_a_record_stay_until_the_managers_answer() -> None:
+    harness = WorkerHarness()
+    harness.files.placed |= {"t": [], "ended": []}
+
+    async with harness.running():
+        await step_until(harness.worker._restored.is_set)
+        assert harness.files.placed.keys() == {"t", "ended"}
+        harness.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)), complete=True)
+
+        await step_until(lambda: "ended" not in harness.files.placed)
+
+
 async def test_exit_while_daemon_was_down_is_reported() -> None:
     before = WorkerHarness()
     async with before.running():

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import argparse
 import json
+from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from agent.cli.daemon_flags import add_flags, flags_to_config
@@ -100,7 +102,10 @@ def test_a_file_of_dockerd_starts_the_daemon(name: str, encoding: str, tmp_path:
     file = tmp_path / "daemon.json"
     file.write_text(json.dumps(ACCEPTED[name], indent=2), encoding, newline="\r\n")
 
-    assert build_config(ACCEPTED[name], file) == read_config(file, {})
+    expected = build_config(ACCEPTED[name], file)
+    origin = msgspec.structs.replace(expected.origin, has_settings=True)
+
+    assert replace(expected, origin=origin) == read_config(file, {})
 
 
 @pytest.mark.parametrize("name", REFUSED)

@@ -1,9 +1,9 @@
-"""The commit mark: a sidecar file that records the sequence number of raft.db's last transaction.
+"""The commit mark: a sidecar file that has the number of a database's last synced transaction.
 
 SQLite treats a damaged or missing write-ahead log as empty, and opens the older database. For
-Raft, that could mean a forgotten vote or a lost acknowledged entry. The mark detects this case. It
-is written after each commit, without an fsync: it survives a process crash, and after a power loss
-it can only be too low. A database whose sequence number is below the mark is rejected.
+Raft, that could mean a forgotten vote; for the engine, containers without a record. The mark is
+written after each such commit, without an fsync: it survives a process crash, and after a power
+loss it can only be too low. A database whose sequence number is below the mark is rejected.
 """
 
 from __future__ import annotations
