@@ -26,7 +26,9 @@ from agent.startup.origin import write_origin
 from agent.startup.ownership import write_pid_file
 from agent.startup.systemd import notify, notify_reloading, should_stop_containers
 from agent.swarm.address_watcher import watch_addresses
+from agent.swarm.clones import follow_refusals
 from agent.swarm.core.swarm_status import ManagerPhase
+from agent.swarm.env import SwarmEnv
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_autostart
 from engine.containers.scope_bridges import assign_bridges
@@ -44,7 +46,7 @@ from skep.api.http.server_tls import TlsSource
 from skep.api.plugins.authorization.chain import PluginGate
 from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.clock import SystemClock
-from skep.process.supervisor import Loop
+from skep.process.supervisor import Loop, Loops
 from skep.process.tasks import cancel, wait_first
 from skep.process.thread_pool import OverflowThreadPool
 from skep.process.version import installed_version
@@ -110,7 +112,8 @@ async def serve(
     thread_watcher = _install_thread_pool(swarm)
     await _write_registry_settings(config.settings)
     log_keeper = TaskLogKeeper(live_settings, SystemClock())
-    engine = await start(live_settings, swarm.view, log_keeper)
+    has_moved = await swarm_wiring.has_moved(config)
+    engine = await start(live_settings, swarm.view, log_keeper, may_be_clone=has_moved)
     await _load_swarm_settings(swarm, engine)
     audit = NodeAudit(
         config.settings, swarm.access, partial(find_owner, engine), partial(describe_object, engine)
@@ -127,7 +130,7 @@ async def serve(
     engine.plugins.subscribe(partial(_sync_node_description, swarm))
     await resume(swarm_env)
     prestart = asyncio.create_task(_end_prestart_when_resumed(swarm, end_prestart))
-    address_watcher = _supervise(swarm, "address check", partial(watch_addresses, swarm_env))
+    watchers = _watch_machine(swarm, swarm_env)
     _check_former_swarm(swarm, engine)
     log_retention = _supervise(swarm, "log retention", log_keeper.run)
     await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
@@ -156,7 +159,7 @@ async def serve(
     await cancel(api_port)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
-    await cancel(prestart, address_watcher, log_retention, thread_watcher)
+    await cancel(prestart, watchers, log_retention, thread_watcher)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
@@ -207,6 +210,14 @@ def _queue_signals() -> asyncio.Queue[signal.Signals]:
 
 def _supervise(swarm: swarm_wiring.SwarmWiring, name: str, loop: Loop) -> asyncio.Task[None]:
     return asyncio.create_task(swarm.supervisor.run({name: loop}))
+
+
+def _watch_machine(swarm: swarm_wiring.SwarmWiring, env: SwarmEnv) -> asyncio.Task[None]:
+    loops: Loops = {
+        "address check": partial(watch_addresses, env),
+        "clone reports": partial(follow_refusals, env),
+    }
+    return asyncio.create_task(swarm.supervisor.run(loops))
 
 
 def _install_thread_pool(swarm: swarm_wiring.SwarmWiring) -> asyncio.Task[None]:

@@ -40,3 +40,6 @@ FEATURES: Final = (
     previews.FEATURE,
     stats.FEATURE,
 )
+
+# A machine that is refused as a clone leaves only these, in this order.
+SERVING_FEATURES: Final = (tasks.FEATURE, overlay.FEATURE, wireguard.FEATURE)

@@ -6,13 +6,15 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from agent.feature import DaemonContext, NodeContext
-from agent.features import FEATURES
+from agent.features import FEATURES, SERVING_FEATURES
+from agent.host.interfaces import list_addresses
 from agent.link.grpc_connection import GrpcConnector
 from agent.link.relay_client import GrpcRelays
 from agent.swarm.adapters.ca_client import GrpcCaClient
 from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
-from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.node_state import Boot, SavedNodeState
+from agent.swarm.env import SwarmMembership
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.ports.manager import LocalManagerClient, ManagerLauncher
@@ -36,7 +38,8 @@ def new_node(
     supervisor: LoopSupervisor,
     describe: Callable[[], Awaitable[NodeDescription]],
     host_networks: Callable[[], Awaitable[HostNetworks]],
-    on_failure: Callable[[str], None],
+    membership: SwarmMembership,
+    boot: Boot,
 ) -> SwarmNode:
     """Create a node without starting it."""
     certificates = NodeCertificates(
@@ -59,7 +62,10 @@ def new_node(
         describe=describe,
         host_networks=host_networks,
         follow_events=partial(follow_events, manager, daemon.clock, publish_event),
-        on_failure=on_failure,
+        on_failure=membership.record_failure,
+        on_refusal=membership.record_refusal,
+        boot=boot,
+        list_addresses=list_addresses,
     )
     node: SwarmNode = SwarmNode(env, state)
     context = NodeContext(daemon, node)
@@ -71,6 +77,12 @@ async def remove_swarm_state(daemon: DaemonContext, node_id: str) -> None:
     """Remove the swarm's tasks, networks and settings from this machine; see `NodeFeature`."""
     for feature in reversed(FEATURES):
         await feature.leave(daemon, node_id)
+
+
+async def stop_serving(daemon: DaemonContext) -> None:
+    """Remove the swarm's tasks and networks, but keep its policies and logs."""
+    for feature in SERVING_FEATURES:
+        await feature.leave(daemon, "")
 
 
 def _create_connector(get_node: Callable[[], SwarmNode]) -> GrpcConnector:

@@ -14,6 +14,7 @@ from agent import node_wiring
 from agent.access.replica import AccessReplica
 from agent.api_port.port import ApiPort, ApiPortEnv
 from agent.api_port.saved import FILE_NAME as API_PORT_FILE
+from agent.data.cloned_volumes import retire_cloned_volumes
 from agent.data.sizes import VolumeMeter
 from agent.diagnostics import routes as diagnostics_routes
 from agent.diagnostics.report import DiagnosticsEnv
@@ -45,9 +46,11 @@ from agent.routes import openapi as openapi_routes
 from agent.startup.config import DaemonConfig
 from agent.swarm import routes as swarm_routes
 from agent.swarm.adapters import ca_client
+from agent.swarm.adapters.boot_file import load_boot
 from agent.swarm.adapters.manager_http import ManagerHttp
 from agent.swarm.adapters.manager_process import SubprocessLauncher
 from agent.swarm.adapters.node_file import SWARM_DIRECTORY, DiskNodeFile
+from agent.swarm.core.address_change import list_former_addresses
 from agent.swarm.core.description import build_node_description
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.core.swarm_status import is_control_available
@@ -60,9 +63,10 @@ from engine.images import distribution
 from engine.ports.cluster import NoCluster
 from engine.ports.records import Records
 from engine.system.info import info
-from engine.wiring import Engine
+from engine.wiring import Engine, renew_engine_id
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import SkepError
 from skep.api.http import auth_routes
 from skep.api.http.app import Api
 from skep.api.http.listeners import Listener, ListenerAccess, listen
@@ -204,7 +208,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
             supervisor=swarm.supervisor,
             describe=describe_node,
             host_networks=host_networks,
-            on_failure=swarm.membership.record_failure,
+            membership=swarm.membership,
+            boot=await asyncio.to_thread(load_boot, settings.exec_root, clock.now_s()),
         )
 
     env = SwarmEnv(
@@ -224,6 +229,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         describe=describe_node,
         new_node=new_node,
         remove_tasks=partial(node_wiring.remove_swarm_state, daemon),
+        stop_serving=partial(node_wiring.stop_serving, daemon),
+        disown_copies=partial(_disown_copies, engine),
         prestart_manager=swarm.launcher.prestart_manager,
     )
     app.state.swarm_env = env
@@ -268,6 +275,24 @@ def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) 
         app.include_router(router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers, get_node_id))
+
+
+async def _disown_copies(engine: Engine) -> None:
+    await retire_cloned_volumes(engine.containers.volumes)
+    await renew_engine_id(engine)
+
+
+async def has_moved(config: DaemonConfig) -> bool:
+    """Return whether the node has booted without its address, as a clone does."""
+    settings = config.settings
+    try:
+        state = await DiskNodeFile(settings.data_root / SWARM_DIRECTORY).load()
+        if state is None or not list_former_addresses(state, await list_addresses()):
+            return False
+    except SkepError:  # the node meets the same error when it resumes, and reports it
+        return False
+    boot = await asyncio.to_thread(load_boot, settings.exec_root, SystemClock().now_s())
+    return state.boot_id not in {"", boot.id}
 
 
 async def _read_host_interfaces(swarm: SwarmWiring, engine: Engine) -> HostInterfaces:

@@ -69,7 +69,7 @@ from engine.runtime.adapters.bundles import BundleDirectories
 from engine.runtime.adapters.chroot_archiver import ChrootArchiver
 from engine.runtime.adapters.conmon import Conmon
 from engine.runtime.adapters.container_files import DiskContainerFiles
-from engine.runtime.adapters.host import LinuxHost
+from engine.runtime.adapters.host import LinuxHost, create_engine_id
 from engine.runtime.adapters.kernel import LinuxKernel
 from engine.runtime.adapters.processes import HostProcesses
 from engine.runtime.adapters.rootfs import RootfsFiles
@@ -148,15 +148,24 @@ class Engine:
         await self.resources.aclose()
 
 
+async def renew_engine_id(engine: Engine) -> None:
+    """Give a cloned engine an id of its own, from its next start on. Errors: Internal."""
+    data_root = engine.containers.settings.current.data_root
+    await asyncio.to_thread(create_engine_id, data_root / "engine-id")
+
+
 async def start(
     settings: LiveSettings,
     cluster: ClusterProvider | None = None,
     log_keeper: LogKeeper | None = None,
+    *,
+    may_be_clone: bool = False,
 ) -> Engine:
     """Start the engine: recover on-disk and kernel state, and adopt running containers.
 
     `cluster` provides the node's swarm status for `/info` and `/_ping`. `log_keeper` also gets the
-    logs of the containers whose removal a crash has interrupted.
+    logs of the containers whose removal a crash has interrupted. With `may_be_clone`, WireGuard
+    starts without peers.
 
     Errors:  Internal if a directory, the records, the bridge or the firewall cannot be set up;
              all resources are released.
@@ -190,7 +199,7 @@ async def start(
         resources.push_async_callback(engine.wireguard.close)
         resources.push_async_callback(engine.keeper.close)
         await engine.keeper.watch()
-        await engine.wireguard.restore()  # before any tunnel can send
+        await engine.wireguard.restore(holds_peers=may_be_clone)  # before any tunnel can send
         restore_wireguard(engine.overlay, engine.wireguard.config)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)

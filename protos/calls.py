@@ -40,6 +40,10 @@ _LONG_S: Final = 120.0
 # fmt: off
 # The session
 SESSION = Watch("Dispatcher/Session", dispatcher.SessionRequest, dispatcher.SessionMessage)
+CHECK_MACHINE = Call(
+    "Dispatcher/CheckMachine", dispatcher.CheckMachineRequest, dispatcher.CheckMachineResponse,
+    since="0.6.0", timeout_s=20.0,
+)
 HEARTBEAT = Call(
     "Dispatcher/Heartbeat", dispatcher.HeartbeatRequest, dispatcher.HeartbeatResponse,
     timeout_s=_LONG_S,

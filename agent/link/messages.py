@@ -33,6 +33,9 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
     host_networks: HostNetworks | None = None
     has_disk_fault: bool = False
+    boot_id: str = ""
+    uptime_s: float = 0.0
+    disk_mark: tuple[int, int] | None = None  # its number and its time; None if it is unknown
     is_probe: bool = False  # only look up the leader, without opening a session
 
 
@@ -70,7 +73,14 @@ async def watch_session(
     link: Link, registration: SessionRequest
 ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
     """Register the node, and yield session messages. Errors: also StreamClosed."""
-    request = wire.SessionRequest(
+    async for message in link.watch(calls.SESSION, request_to_wire(registration)):
+        yield _session_from_wire(message)
+
+
+def request_to_wire(registration: SessionRequest) -> wire.SessionRequest:
+    """Convert a request to protobuf."""
+    mark = registration.disk_mark
+    return wire.SessionRequest(
         description=wrap_value(registration.description),
         previous_session_id=registration.previous_session_id,
         address=registration.address,
@@ -79,9 +89,10 @@ async def watch_session(
         host_networks=_host_networks_to_wire(registration.host_networks),
         has_disk_fault=registration.has_disk_fault,
         is_probe=registration.is_probe,
+        boot_id=registration.boot_id,
+        uptime_s=registration.uptime_s,
+        disk_mark=None if mark is None else wire.DiskMark(number=mark[0], time_ns=mark[1]),
     )
-    async for message in link.watch(calls.SESSION, request):
-        yield _session_from_wire(message)
 
 
 def _host_networks_to_wire(networks: HostNetworks | None) -> wire.HostNetworks | None:

@@ -17,6 +17,7 @@ from agent.swarm.core.address_change import (
     describe_pending_restart,
     list_lost_addresses,
     list_other_managers,
+    record_move,
     replace_lost_addresses,
 )
 from agent.swarm.core.node_state import SavedNodeState
@@ -125,6 +126,7 @@ async def _save_if_changed(
     env: SwarmEnv, old: SavedNodeState, new: SavedNodeState
 ) -> SavedNodeState:
     if new != old:
+        new = record_move(old, new)
         log.warning(
             "swarm.address_changed",
             before=old.advertise,

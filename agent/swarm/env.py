@@ -54,6 +54,27 @@ class SwarmMembership:
         self._replaced = Notifier()
         self._failure = ""
         self._has_failed = asyncio.Event()
+        self._clone: SwarmNode | None = None
+        self._is_refused = asyncio.Event()
+
+    @property
+    def clone(self) -> SwarmNode | None:
+        """The stopped node of a machine that is refused as a clone, until it joins or leaves."""
+        return self._clone if self.node is None and self.error else None
+
+    def set_clone(self, node: SwarmNode, error: str) -> None:
+        """Give up a node that has stopped, because this machine is a clone."""
+        self.node, self._clone, self.error = None, node, error
+        self._replaced.notify()
+
+    def record_refusal(self) -> None:
+        """Record that the node has ended, because this machine is a clone."""
+        self._is_refused.set()
+
+    async def wait_for_refusal(self) -> None:
+        """Wait for the next call of `record_refusal`."""
+        await self._is_refused.wait()
+        self._is_refused.clear()
 
     @asynccontextmanager
     async def change(self, command: str, timeout_s: float) -> AsyncIterator[None]:
@@ -129,6 +150,8 @@ class SwarmEnv:
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the task containers of the given node id (of any node if ""),
                          and the swarm's other resources; failures are logged.
+    stop_serving:        removes only the tasks, and the networks and WireGuard keys.
+    disown_copies:       gives a clone's volumes and its engine other names than the original's.
     prestart_manager:    a context manager that starts a manager process early, for the node to use.
     delete_kept_logs:    deletes the logs of a former swarm's tasks.
     join_timeout_s:      how long a client waits for a join.
@@ -154,6 +177,8 @@ class SwarmEnv:
     prestart_manager: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = (
         nullcontext
     )
+    stop_serving: Callable[[], Awaitable[None]] = _do_nothing
+    disown_copies: Callable[[], Awaitable[None]] = _do_nothing
     has_auto_unlock: bool = False
     delete_kept_logs: Callable[[], Awaitable[None]] = _do_nothing
     join_timeout_s: float = 20.0

@@ -72,7 +72,7 @@ async def init(
     """
     async with env.membership.change("an init", env.manager_timeout_s):
         current_node = env.membership.node
-        if current_node is not None and not request.ForceNewCluster:
+        if env.membership.clone or (current_node is not None and not request.ForceNewCluster):
             raise AlreadyInSwarm
         flags = request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
         if current_node is not None and set(flags) <= _DEFAULT_FLAGS:

@@ -9,6 +9,7 @@ import structlog
 
 from agent.host.core.addresses import choose_addresses, parse_remote_address, split_host_port
 from agent.swarm.bootstrap import JoinSwarm
+from agent.swarm.clones import prepare_new_node
 from agent.swarm.core.address_change import find_sources
 from agent.swarm.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.swarm.env import SwarmEnv
@@ -50,6 +51,8 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         listen, data_path = request.ListenAddr, request.DataPathAddr
         addresses = choose_addresses(host_interfaces, listen, advertise, data_path, source)
         sources = find_sources(host_interfaces, addresses, listen, request.AdvertiseAddr, data_path)
+        if env.membership.clone is not None:
+            await prepare_new_node(env, remotes, request.JoinToken)
         await clear_former_swarm(env)
         pending = PendingJoin(
             remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()

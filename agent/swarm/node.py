@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import assert_never
+from typing import Never, assert_never
 
 import msgspec
 import structlog
@@ -24,13 +24,19 @@ from agent.hooks import Hooks
 from agent.host.core.addresses import split_host_port
 from agent.link.connection import Connector, Relays
 from agent.link.core.manager_link import ManagerPeers
-from agent.link.messages import SessionMessage, SessionRequest
+from agent.link.machine_check import MachineCheck
+from agent.link.messages import SessionMessage, SessionRequest, request_to_wire
 from agent.link.relay_fallback import RelayFallback
 from agent.link.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.core.address_change import list_other_managers
-from agent.swarm.core.node_state import KnownManager, SavedNodeState
+from agent.swarm.core.address_change import (
+    list_former_addresses,
+    list_other_managers,
+    record_admission,
+)
+from agent.swarm.core.node_state import Boot, KnownManager, SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.swarm.disk_marks import DiskMarks
 from agent.swarm.node_features import NodeFeatures, merge_loops
 from agent.swarm.ports.certificates import Certificates
 from agent.swarm.ports.manager import ManagerArguments, ManagerLauncher
@@ -38,10 +44,17 @@ from agent.swarm.ports.node_file import NodeFile
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier
+from protos.skep.v1.dispatcher_pb2 import CheckMachineRequest, MachineState
 from skep.api.addresses import local_address
 from skep.api.errors import Forbidden, Internal, SkepError, Unavailable
 from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
-from skep.api.swarm_errors import DamagedState
+from skep.api.swarm_errors import (
+    CLONE_REPORT_INTERVAL_S,
+    CloneRefused,
+    DamagedState,
+    InvalidUnlockKey,
+    MachineUndecided,
+)
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
@@ -64,12 +77,17 @@ _START_S = 30.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 
 
+async def _list_no_addresses() -> frozenset[str]:
+    return frozenset()
+
+
 @dataclass(frozen=True, slots=True)
 class NodeEnv:
     """The dependencies of a node.
 
     follow_events: republishes the local manager's events.
     on_failure:    is told why a vital part of a running node has ended, so that the daemon exits.
+    on_refusal:    is called when the node has ended because this machine is a clone.
     """
 
     file: NodeFile
@@ -84,6 +102,9 @@ class NodeEnv:
     supervisor: LoopSupervisor
     follow_events: Callable[[], Awaitable[None]]
     on_failure: Callable[[str], None]
+    on_refusal: Callable[[], None] = lambda: None
+    boot: Boot = Boot()  # noqa: RUF009 - it is frozen
+    list_addresses: Callable[[], Awaitable[frozenset[str]]] = _list_no_addresses
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,17 +154,62 @@ class SwarmNode:
         self._announced_roots = b""
         self._managers_lock = asyncio.Lock()
         self.writes = WriteRetrier(env.clock)
+        self._marks = DiskMarks(env.file)
+        self._needs_machine_check = False
+        self._clone_error: CloneRefused | None = None
+        self.refusal = ""
+        """Why the managers refuse this machine as a clone; "" if they do not."""
 
     def set_features(self, features: Sequence[Hooks], components: Components) -> None:
         """Add the features before the start. Routes get their components from `components`."""
-        self._features, self.components = NodeFeatures(features, self._env.supervisor), components
+        self._features = NodeFeatures([*features, self._marks.build_hooks()], self._env.supervisor)
+        self.components = components
 
     def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
         if isinstance(mode, ResumeSwarm):
             self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
+            self._needs_machine_check = not (self.is_admitted or mode.force_new_cluster)
         self._task = asyncio.create_task(self._run(mode), name="swarm.node")
         self._task.add_done_callback(self._on_task_done)
+
+    def refuse(self, message: str) -> None:
+        """Record that this machine is a clone. The node must not run."""
+        self.refusal = self._fatal_error = message
+        self._env.on_refusal()
+
+    @property
+    def is_admitted(self) -> bool:
+        """Whether a leader has admitted this machine since its boot and its last move."""
+        return self.state.boot_id == self._env.boot.id
+
+    async def check_machine(self, state: MachineState) -> None:
+        """Ask the managers about this machine, unless its key is locked.
+
+        Errors:  CloneRefused, MachineUndecided, Internal.
+        """
+        env, managers = self._env, list_other_managers(self.state)
+        former = list_former_addresses(self.state, await env.list_addresses())
+        if (credentials := env.certificates.credentials) is None or not (managers or former):
+            return
+        machine = request_to_wire(self._identify(await env.describe()))
+        await MachineCheck(
+            env.connector,
+            env.clock,
+            env.random,
+            credentials,
+            CheckMachineRequest(machine=machine, state=state),
+            is_own=lambda address: address == self.state.advertise and address not in former,
+        ).run(managers, former)
+
+    async def check_before_unlock(self, unlock_key: str) -> None:
+        """Keep a clone's manager locked. Errors: CloneRefused, MachineUndecided."""
+        if not self._needs_machine_check:
+            return
+        with suppress(InvalidUnlockKey):  # the manager refuses a wrong key
+            await self._env.certificates.unlock(unlock_key)
+        await self.check_machine(MachineState.MACHINE_STATE_STARTING)
+        self._needs_machine_check = False
 
     async def prepare_shutdown(self) -> None:
         """Let the features prepare the stop of the containers; do nothing without a session."""
@@ -381,8 +447,9 @@ class SwarmNode:
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
-        if error is not None:
-            cause = unwrap_group(error)
+        if error is not None and isinstance(cause := unwrap_group(error), CloneRefused):
+            self.refuse(cause.message)
+        elif error is not None:
             self._fatal_error = str(cause) or type(cause).__name__
             self._has_damaged_identity = isinstance(cause, DamagedState)
             log.error("swarm.failed", error=self._fatal_error, exc_info=_get_exc_info(error))
@@ -404,8 +471,10 @@ class SwarmNode:
         try:
             if not isinstance(mode, CreateSwarm):
                 await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
+            await self._wait_for_machine_check()
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
+                group.create_task(self._end_on_refusal(), name="swarm.refusal")
                 self._started_s = self._env.clock.now_s()
                 for run in self._features.vital_loops:
                     group.create_task(run(), name="swarm.vital")
@@ -415,6 +484,47 @@ class SwarmNode:
                 raise
             raise first from errors
 
+    async def _wait_for_machine_check(self) -> None:
+        """Hold a manager back while it may be a clone's. It cannot wait for a leader to admit it.
+
+        Errors:  CloneRefused.
+        """
+        certificates = self._env.certificates
+        while (
+            self._needs_machine_check and certificates.credentials and not certificates.is_expired
+        ):
+            try:
+                if self.status.is_manager:
+                    await self.check_machine(MachineState.MACHINE_STATE_STARTING)
+                self._needs_machine_check = False
+            except MachineUndecided as error:
+                self._session_error = error.message
+                await self._env.clock.sleep(_EVENTS_RETRY_S)
+
+    async def _watch_former_addresses(self) -> Never:
+        """Look for a second copy of the only manager, about which no other manager could know."""
+        while True:
+            await self.wait_until(
+                lambda status: (
+                    status.manager is ManagerPhase.SERVING
+                    and status.has_session
+                    and self.is_only_manager
+                )
+            )
+            try:
+                await self.check_machine(MachineState.MACHINE_STATE_LEADING)
+            except CloneRefused as error:
+                self._on_session_lost(error)
+            await self._env.clock.sleep(CLONE_REPORT_INTERVAL_S)
+
+    async def _end_on_refusal(self) -> Never:
+        await self._changed.wait_for(lambda: self._clone_error is not None)
+        assert self._clone_error is not None
+        if self._session is not None:  # a leader may have named a manager that refuses it
+            peers = (KnownManager(p.node_id, p.address) for p in self._session.peers.entries)
+            self.state = msgspec.structs.replace(self.state, managers=tuple(peers))
+        raise self._clone_error
+
     async def _run_supervised_loops(self) -> None:
         own_loops: Loops = {
             "session": self._run_session,
@@ -423,6 +533,7 @@ class SwarmNode:
             ),
             "cluster events": self._follow_events,
             "delayed writes": self.writes.run,
+            "former addresses": self._watch_former_addresses,
         }
         await self._env.supervisor.run(merge_loops((self._features.loops, own_loops)))
 
@@ -531,24 +642,31 @@ class SwarmNode:
             )
 
     async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
-        host, _ = split_host_port(self.state.advertise, 0)
+        await self._wait_for_machine_check()  # if the key was locked or expired at the start
         description = await self._features.describe(await self._env.describe())
-        return SessionRequest(
-            description=msgspec.structs.replace(
-                description, TLSInfo=self._env.certificates.tls_info()
-            ),
+        tls_info = self._env.certificates.tls_info()
+        return msgspec.structs.replace(
+            self._identify(msgspec.structs.replace(description, TLSInfo=tls_info)),
             previous_session_id=previous_session_id,
-            address=host,
-            manager_address=self.state.advertise,
             data_path_address=self.data_path_address,
             host_networks=await self._env.host_networks(),
             has_disk_fault=bool(self._features.error_message),
+            disk_mark=(mark := self._marks.current) and (mark.number, mark.time_ns),
+        )
+
+    def _identify(self, description: NodeDescription) -> SessionRequest:
+        return SessionRequest(
+            description=description,
+            address=split_host_port(self.state.advertise, 0)[0],
+            manager_address=self.state.advertise,
+            boot_id=self._env.boot.id,
+            uptime_s=self._env.clock.now_s() - self._env.boot.started_s,
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
         # The features come first: the node must not count as joined before it enforces the policy.
         await self._features.apply_settings(message)
-        self._has_session = True
+        is_first, self._has_session = not self._has_session, True
         self._is_refused = False
         self._membership_error = ""
         certificates = self._env.certificates
@@ -560,27 +678,31 @@ class SwarmNode:
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
-        if managers and managers != self._announced_managers:
-            self._announced_managers = managers
-            await self.writes.attempt(self._save_managers)
+        has_new_managers = managers and managers != self._announced_managers
+        self._announced_managers = managers or self._announced_managers
+        if has_new_managers or is_first:
+            await self.writes.attempt(self._save_membership)
         self._changed.notify()
 
     async def _save_roots(self) -> bool:
         await self._env.certificates.update_roots(self._announced_roots)
         return await self._env.certificates.save_roots()
 
-    async def _save_managers(self) -> bool:
+    async def _save_membership(self) -> bool:
         async with self._managers_lock:
-            if (managers := self._announced_managers) == self.state.managers:
+            state = record_admission(self.state, self._announced_managers, self._env.boot.id)
+            if state == self.state:
                 return True
             try:
-                await self._save(msgspec.structs.replace(self.state, managers=managers))
+                await self._save(state)
             except Internal as error:
                 log.warning("swarm.managers_not_saved", error=error.message)
                 return False
             return True
 
     def _on_session_lost(self, error: SkepError) -> None:
+        if isinstance(error, CloneRefused):
+            self._clone_error = error
         self._session_error = error.message
         self._is_handshake_refused = isinstance(error, ExpiredManager | RootExpired)
         if isinstance(error, CertificateExpired) and not self._env.certificates.is_expired:

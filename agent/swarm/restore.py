@@ -108,5 +108,7 @@ async def _leave_unusable_swarm(env: SwarmEnv) -> None:
 
 def _check_membership(env: SwarmEnv) -> None:
     node = env.membership.node
+    if env.membership.clone is not None:
+        raise AlreadyInSwarm
     if node is not None and not (node.is_only_manager and node.status.fault is not None):
         raise AlreadyInSwarm

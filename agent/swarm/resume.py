@@ -24,6 +24,7 @@ async def resume(env: SwarmEnv) -> None:
             state = await env.file.recover()
             if state is None:
                 return
+            refusal = await env.file.load_refusal()
             node = await env.new_node(await update_saved_addresses(env, state))
         except SkepError as error:
             log.exception("swarm.not_resumed")
@@ -31,4 +32,7 @@ async def resume(env: SwarmEnv) -> None:
             env.membership.has_damaged_files = isinstance(error, DamagedState)
             return
         env.membership.node = node
-        node.start(ResumeSwarm())
+        if refusal is None:
+            node.start(ResumeSwarm())
+        else:
+            node.refuse(refusal or "this machine is a clone of a node")

@@ -111,12 +111,14 @@ async def check_claimed_volumes(
             raise ClaimedVolumeMissing(source, claim, may_have_backup=bool(is_new))
 
 
-def needs_fresh_assignment(task: AssignedTask, state: TaskState) -> bool:
+def needs_fresh_assignment(task: AssignedTask, state: TaskState, *, is_admitted: bool) -> bool:
     """Return whether a task from before a restart may start only once the managers confirm it.
 
-    While this node was away, they may have restored the task's data on another node.
+    While this node was away, they may have restored the task's data on another node. A machine
+    that they have not admitted since its boot may be a clone.
     """
-    return CLAIMED_VOLUMES_LABEL in task.ServiceLabels and state < TaskState.RUNNING
+    is_doubtful = CLAIMED_VOLUMES_LABEL in task.ServiceLabels or not is_admitted
+    return is_doubtful and state < TaskState.RUNNING
 
 
 async def label_claimed_volumes(

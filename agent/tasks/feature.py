@@ -112,6 +112,7 @@ def _create(context: NodeContext) -> Hooks:
             node=lambda: _get_node_info(context.node.node_id),
             networks=context.get(OverlaySync),
             get_compatibility_level=lambda: settings.compatibility_level,
+            is_admitted=lambda: context.node.is_admitted,
             volumes=context.get(NodeVolumes),
             add_plugin_task=lambda task: get_plugin_tasks().add(task),
             get_allowed_privileges=lambda: settings.current.allow_service_privileges,

@@ -88,7 +88,8 @@ _FAILURE_STATES = frozenset({TaskState.REJECTED, TaskState.FAILED})
 class WorkerEnv:
     """The environment of a worker; `node` returns the node's current properties.
 
-    `networks` manages the overlay networks on this node.
+    `networks` manages the overlay networks on this node. `is_admitted` returns False from a boot
+    until the leader has admitted the machine, which may be a clone.
     """
 
     executor: Executor
@@ -103,6 +104,7 @@ class WorkerEnv:
     networks: OverlaySync
     get_allowed_privileges: Callable[[], Collection[str]] = tuple
     get_compatibility_level: Callable[[], CompatibilityLevel] = lambda: NEWEST_LEVEL
+    is_admitted: Callable[[], bool] = lambda: True
     volumes: NodeVolumes | None = None
     probes: PortProbes | None = None
     replication: ReplicationEnv | None = None
@@ -349,7 +351,7 @@ class TaskWorker:
         for task_id, task in tasks.items():
             status = stored.tasks[task_id].status
             self._sync_credentials(self._add(task, status))
-            if not needs_fresh_assignment(task, status.State):
+            if not needs_fresh_assignment(task, status.State, is_admitted=self._env.is_admitted()):
                 self._start_runner(task_id)
 
     async def _report(self, link: Link, assignments_received: asyncio.Event) -> None:

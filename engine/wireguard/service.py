@@ -108,12 +108,18 @@ class WireGuard:
         self._refuse_rootless()
         await asyncio.to_thread(check_programs)
 
-    async def restore(self) -> None:
-        """At startup, adopt or recreate the interface if WireGuard is on. It never fails."""
+    async def restore(self, *, holds_peers: bool = False) -> None:
+        """At startup, adopt or recreate the interface if WireGuard is on. It never fails.
+
+        holds_peers:  leave the peers out until the next `apply`. They send a key's traffic to the
+                      machine that has used it last, which must not be a clone.
+        """
         try:
             self.config = self._saved = await asyncio.to_thread(self._env.state_files.load_config)
             if self.config is not None:
                 check_config(self.config)
+                if holds_peers:
+                    self.config = msgspec.structs.replace(self.config, Peers=())
         except (OSError, msgspec.DecodeError, UnicodeError, InvalidArgument) as error:
             log.warning("wireguard.config_unreadable", error=str(error))
             # WireGuard was on, so the tunnels must not fall back to cleartext.

@@ -16,10 +16,11 @@ from manager.dispatcher.core.reachability import (
     has_nodes_without_probes,
     is_node_reachable,
 )
+from manager.dispatcher.core.registration import HolderState
 from manager.health.core.reports import HealthReports
 from manager.overload.core.lag import LagMeter
 from manager.state.objects.node import Node
-from manager.state.queries.node_status import has_session
+from manager.state.queries.node_status import has_session, is_live, may_get_traffic
 from manager.state.queries.peer_address import get_peer_address
 from manager.state.replicated_store import ReplicatedStore
 
@@ -118,6 +119,22 @@ class AbsentNodes:
         absence = self._absences.get(node.id)
         return absence is not None and absence.is_confirmed_by_peers(self._now_s())
 
+    async def probe_holder(self, node: Node, had_session: bool) -> HolderState:
+        """Return whether the machine of a node without a session still runs.
+
+        had_session:  in this term. Otherwise another machine may have its address by now.
+        """
+        if not may_get_traffic(node):
+            return HolderState.GONE
+        if not had_session:
+            may_be_up = is_live(node) and await self._probe_host(node) is not False
+            return HolderState.HOST_MAY_BE_UP if may_be_up else HolderState.GONE
+        absence = self._absences.get(node.id)
+        if (absence and absence.has_host_failed) or await self._probe_host(node) is False:
+            return HolderState.GONE
+        has_stayed_up = absence and absence.is_reachable and not absence.has_host_failed
+        return HolderState.HOST_STAYED_UP if has_stayed_up else HolderState.HOST_MAY_BE_UP
+
     async def _probe_host(self, node: Node) -> bool | None:
         # Inside WireGuard, the probe passes routers and firewalls, and cannot reach another machine
         # that has the node's private address.
@@ -132,6 +149,7 @@ class AbsentNodes:
             self._probing_ids.discard(node_id)
         if is_host_up is None:
             return
+        absence.has_host_failed |= not is_host_up
         # Ignore a failed probe while this manager is lagging: it may have missed the reply.
         if self._absences.get(node_id) is not absence or (self._meter.is_behind and not is_host_up):
             return

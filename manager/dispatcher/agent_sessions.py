@@ -11,6 +11,8 @@ import structlog
 from msgspec.structs import replace
 
 from manager.allocator.host_networks import HostNetworkRecords
+from manager.dispatcher.core.machine_records import record_registration
+from manager.dispatcher.core.registration import Verdict
 from manager.dispatcher.core.session_info import (
     ClusterSessionInfo,
     SessionInfo,
@@ -19,6 +21,7 @@ from manager.dispatcher.core.session_info import (
 )
 from manager.dispatcher.core.sessions import compute_grace_period_s
 from manager.dispatcher.failure_detector import FailureDetector, change_nodes
+from manager.dispatcher.machines import NodeMachines
 from manager.health.core.reports import HealthReports, LinkMtus
 from manager.overload.core.cluster_size import (
     MAX_RETRY_AFTER_S,
@@ -40,6 +43,7 @@ from manager.state.core.tables import ACCESS_SETTINGS, CLUSTERS, NODES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
+from manager.state.objects.machine import DiskMark
 from manager.state.objects.node import Node
 from manager.state.queries.api_port import build_order
 from manager.state.queries.compatibility import get_level
@@ -125,6 +129,7 @@ class AgentSessions:
             self._end_streams,
         )
         self._table = self._detector.table
+        self.machines = NodeMachines(store, clock, self._detector.probe_holder)
         self._reconnect_window_s = 0.0
         self._update_intervals()
         self._is_closed = False
@@ -152,6 +157,7 @@ class AgentSessions:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_store())
+                group.create_task(self.machines.run())
                 group.create_task(self._host_networks.store_after_upgrade())
                 group.create_task(self._detector.expire_sessions(group))
         except BaseExceptionGroup as errors:
@@ -170,18 +176,21 @@ class AgentSessions:
     async def admit(self, node_id: str, registration: Registration) -> str:
         """Register a node once the queue admits it. The wait does not count towards its timeout.
 
-        Errors:  Overloaded, and the errors of `register` and of the admission checks.
+        Errors:  Overloaded, CloneRefused, MachineUndecided, and the errors of `register` and of the
+                 admission checks.
         """
         self._store.view().nodes.require(node_id)
         for check in self.admission_checks:
             check(node_id, registration)
+        verdict = await self.machines.check(node_id, registration)
+        lost_mark = self.machines.get_mark(node_id) if verdict is Verdict.SET_BACK else None
         self._table.defer_expiry(node_id, math.inf)
         started_s, may_have_timed_out = self._clock.now_s(), True
         has_long_timeout = supported_version(registration.description) > 1
         try:
             await self.load.registrations.enter(_MAX_QUEUE_WAIT_S if has_long_timeout else None)
             try:
-                session_id = await self.register(node_id, registration)
+                session_id = await self.register(node_id, registration, lost_mark)
             finally:
                 self.load.registrations.leave()
             may_have_timed_out = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
@@ -190,9 +199,12 @@ class AgentSessions:
             if may_have_timed_out:
                 self._table.defer_expiry(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
 
-    async def register(self, node_id: str, registration: Registration) -> str:
+    async def register(
+        self, node_id: str, registration: Registration, lost_mark: DiskMark | None = None
+    ) -> str:
         """Start a session, replacing the node's previous session; return the session id.
 
+        lost_mark:  the last confirmed mark, if the machine's disk is behind it.
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
         """
         if self._is_closed:
@@ -201,23 +213,32 @@ class AgentSessions:
         session_id = new_object_id()
         self._end_streams(node_id)
         self._detector.register(node_id, session_id)
+        self.machines.register(node_id, registration)
         self._on_end[node_id] = []
         # Suspend the timeout: the agent cannot send heartbeats until it has the session id.
         self._table.defer_expiry(node_id, math.inf)
         try:
             # Write even if the node looks ready: a change that marks it down may be in flight.
-            await self._store.update(partial(self._store_registration, node_id, registration))
+            await self._store.update(
+                partial(self._store_registration, node_id, registration, lost_mark)
+            )
+        except BaseException:
+            if self._table.is_current(node_id, session_id):
+                self.machines.disconnect(node_id)
+            raise
         finally:
             self._table.defer_expiry(node_id, self._detector.now_s())
+        self.machines.forget_mark(node_id)
         self._table.heartbeat(node_id, session_id, self._detector.now_s())
         log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
 
     def _store_registration(
-        self, node_id: str, registration: Registration, tx: Transaction
+        self, node_id: str, registration: Registration, lost_mark: DiskMark | None, tx: Transaction
     ) -> None:
         if tx.schema < FIELDS[Node]["session_key"]:
             registration = replace(registration, key_digest="")
+        record_registration(tx, node_id, registration, lost_mark)
         change_nodes([node_id], lambda node: mark_ready(node, registration), tx)
         self._host_networks.record(tx, node_id, registration.host_networks)
         for change in self.registration_changes:
@@ -261,6 +282,8 @@ class AgentSessions:
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke; the agent has a grace period to reconnect."""
         self._detector.mark_disconnected(node_id, session_id)
+        if self._table.is_current(node_id, session_id):
+            self.machines.disconnect(node_id)
 
     async def pause(self, node_id: str, session_id: str) -> None:
         """Pause the session of a restarting agent. The pause is stored, to survive a leader change.
@@ -313,6 +336,10 @@ class AgentSessions:
         log.info("node.left", node_id=node_id)
         await self._store.update(partial(change_nodes, [node_id], mark_left))
         self._detector.forget(node_id)
+        self._end_streams(node_id)
+
+    def end_session(self, node_id: str) -> None:
+        """Make a node register again."""
         self._end_streams(node_id)
 
     async def is_still_running(self, node: Node) -> bool:
@@ -440,6 +467,7 @@ class AgentSessions:
 
     def _end_streams(self, node_id: str) -> None:
         self._feeds.pop(node_id, None)
+        self.machines.disconnect(node_id)
         self.health.drop(node_id)
         self.record_link_mtu(node_id, 0)
         for callback in self._on_end.pop(node_id, ()):

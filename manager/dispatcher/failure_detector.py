@@ -72,6 +72,7 @@ class FailureDetector:
         self._absent = AbsentNodes(
             store, meter, reports, is_host_up, self.now_s, self.table.mark_host_alive
         )
+        self.probe_holder = self._absent.probe_holder
         # The nodes whose sessions have expired, but whose tasks may still get traffic.
         self._expired_ids: set[str] = set()
 

@@ -19,6 +19,7 @@ from manager.dispatcher.loop import DispatchLoop
 from manager.feature import FeatureEnv, on_any_manager, on_leader
 from manager.health.core.evidence import Evidence, get_report_period_s
 from manager.loops.term import Term
+from manager.state.objects.machine import DiskMark
 from manager.state.queries.node_status import Registration
 from protos import calls
 from protos.call import decode_value
@@ -26,8 +27,11 @@ from protos.connections import from_wire as connections_from_wire
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     AssignmentsRequest,
+    CheckMachineRequest,
+    CheckMachineResponse,
     HeartbeatRequest,
     HeartbeatResponse,
+    MachineState,
     Manager,
     NodeAvailability,
     NodeLeaveRequest,
@@ -40,10 +44,11 @@ from protos.skep.v1.dispatcher_pb2 import (
     SessionRequest,
     UpdateTaskStatusRequest,
 )
+from protos.skep.v1.dispatcher_pb2 import DiskMark as WireMark
 from protos.traffic import from_wire as traffic_from_wire
 from protos.usage import from_wire as usage_from_wire
 from skep.api.errors import InvalidArgument, Unsupported
-from skep.api.swarm_errors import NoLeader
+from skep.api.swarm_errors import CloneRefused, NoLeader
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import HealthReport
 from skep.api.types.nodes import NodeAvailability as Availability
@@ -61,6 +66,9 @@ _AVAILABILITIES = {
 }
 
 _MAX_CHECK_NAME_LENGTH: Final = 60
+_MAX_BOOT_ID_LENGTH: Final = 64
+_MAX_MARK: Final = 1 << 62
+_PROMPT_HEARTBEAT_S: Final = 0.2
 
 
 async def open_session(
@@ -71,17 +79,41 @@ async def open_session(
         if (leader := env.get_leader()) is None:
             raise NoLeader
         return SessionMessage(leader=_manager_to_wire(leader))
-    registration = Registration(
-        description=_decode_description(request.description),
-        address=request.address or caller.host,
-        data_path_address=request.data_path_address,
-        host_networks=_decode_host_networks(request),
-        has_disk_fault=request.has_disk_fault,
-        key_digest=caller.key_digest,
-    )
     sessions = term.get(AgentSessions)
-    session_id = await sessions.admit(caller.node_id, registration)
+    if caller.node_id == env.node_id and (senior := sessions.machines.senior_address):
+        return SessionMessage(leader=Manager(address=senior))  # which refuses it as a clone
+    session_id = await sessions.admit(caller.node_id, _decode_registration(caller, request))
     return FeedResponse(sessions.watch_session(caller.node_id, session_id), _session_to_wire)
+
+
+async def check_machine(
+    env: DispatcherEnv, caller: Caller, request: CheckMachineRequest
+) -> CheckMachineResponse:
+    """Judge a machine without a session; a follower names the managers that can.
+
+    Errors:  CloneRefused, MachineUndecided, NoSuchNode.
+    """
+    node_id, registration = caller.node_id, _decode_registration(caller, request.machine)
+    node = env.store.view().nodes.require(node_id)
+    # A machine whose manager has not started cannot be the one that runs this manager.
+    is_twin = node_id == env.node_id and request.state == MachineState.MACHINE_STATE_STARTING
+    if (term := env.current.term) is None:
+        if is_twin:
+            raise CloneRefused(node.display_name, node.status.Addr)
+        managers = env.get_leader(), node.manager
+        return CheckMachineResponse(addresses=[manager.address for manager in managers if manager])
+    sessions = term.get(AgentSessions)
+    if is_twin or request.state == MachineState.MACHINE_STATE_REFUSED:
+        raise await sessions.machines.refuse(node_id, registration)
+    if request.state == MachineState.MACHINE_STATE_STARTING:
+        await sessions.machines.check(node_id, registration)
+    elif request.state == MachineState.MACHINE_STATE_LEAVING:
+        await sessions.machines.forget_clone(node_id, registration)
+    elif node_id == env.node_id and await sessions.machines.settle(
+        node_id, registration, request.machine.manager_address
+    ):
+        sessions.end_session(node_id)
+    return CheckMachineResponse(is_final=True)
 
 
 def record_heartbeat(term: Term, caller: Caller, request: HeartbeatRequest) -> HeartbeatResponse:
@@ -98,8 +130,12 @@ def record_heartbeat(term: Term, caller: Caller, request: HeartbeatRequest) -> H
     sessions.record_traffic(node_id, partial(traffic_from_wire, request))
     if request.time_ms:
         term.store.clock.record_reading(node_id, request.time_ms * 1_000_000, period_s)
+    mark = sessions.machines.record_heartbeat(node_id, _decode_mark(request))
+    if sessions.machines.is_challenged(node_id):
+        period_s = min(period_s, _PROMPT_HEARTBEAT_S)
     return HeartbeatResponse(
         period_ms=round(period_s * 1000),
+        next_mark=WireMark(number=mark.number, time_ns=mark.time_ns) if mark else None,
         counted_services=sessions.connections.services,
         time_ms=term.store.clock.wall_ns() // 1_000_000,
         usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
@@ -127,7 +163,9 @@ async def pause(term: Term, caller: Caller, request: PauseRequest) -> None:
 
 async def leave(term: Term, caller: Caller, request: NodeLeaveRequest) -> None:
     """Mark the caller's node as down, since it has left. Errors: NotDone, OutcomeUnknown."""
-    await term.get(AgentSessions).leave(caller.node_id)
+    sessions = term.get(AgentSessions)
+    if sessions.machines.is_holder(caller.node_id, caller.host):  # and not a clone of it
+        await sessions.leave(caller.node_id)
 
 
 def watch_assignments(
@@ -165,6 +203,7 @@ def report_health(term: Term, caller: Caller, request: ReportHealthRequest) -> R
 
 HANDLERS: Final = (
     on_any_manager(calls.SESSION, open_session),
+    on_any_manager(calls.CHECK_MACHINE, check_machine),
     on_any_manager(calls.PING, answer_ping),
     on_leader(calls.HEARTBEAT, record_heartbeat),
     on_leader(calls.PAUSE, pause),
@@ -196,6 +235,32 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         reconnect_window_ms=round(cluster_info.reconnect_window_s * 1000),
         availability=_AVAILABILITIES[Availability(info.availability)],
     )
+
+
+def _decode_registration(caller: Caller, request: SessionRequest) -> Registration:
+    if len(request.boot_id) > _MAX_BOOT_ID_LENGTH:
+        raise InvalidArgument(f"a boot id may have at most {_MAX_BOOT_ID_LENGTH} characters")
+    return Registration(
+        description=_decode_description(request.description),
+        address=request.address or caller.host,
+        data_path_address=request.data_path_address,
+        host_networks=_decode_host_networks(request),
+        has_disk_fault=request.has_disk_fault,
+        key_digest=caller.key_digest,
+        source=caller.host,
+        boot_id=request.boot_id,
+        uptime_s=request.uptime_s,
+        disk_mark=_decode_mark(request),
+    )
+
+
+def _decode_mark(request: SessionRequest | HeartbeatRequest) -> DiskMark | None:
+    if not request.HasField("disk_mark"):
+        return None
+    mark = request.disk_mark
+    if mark.number > _MAX_MARK or mark.time_ns < 0:
+        raise InvalidArgument("the mark of the node's disk is out of range")
+    return DiskMark(mark.number, mark.time_ns)
 
 
 def _decode_host_networks(request: SessionRequest) -> HostNetworks | None:

@@ -24,6 +24,7 @@ _LEADER_AND_CANDIDATE_KINDS = frozenset(
 class _Stream:
     sender: int
     count_unread_bytes: Callable[[], int]
+    address: str
     unread_bytes: int = 0
 
 
@@ -70,7 +71,8 @@ class PeerReceiver:
         """Validate a new stream's greeting (its first message), and record the sender's address.
 
         node_id:  from the sender's certificate; "" without one.
-        Errors:   WrongMember, MemberRemoved, Forbidden if the Raft id belongs to another node.
+        Errors:   WrongMember, MemberRemoved, Forbidden if the Raft id belongs to another node;
+                  Conflict while the sender has a stream from another address, as a clone does.
         """
         if receiver != self._raft_id:
             raise WrongMember(receiver)
@@ -79,15 +81,20 @@ class PeerReceiver:
         member = member_table.members.get(sender)
         if member is not None and node_id and member.node_id != node_id:
             raise Forbidden(f"raft member {sender} is not node {node_id}")
+        # The server closes the streams of a machine that has moved, once it misses a ping.
+        if any(s.sender == sender and s.address not in {"", address} for s in self._streams):
+            raise Conflict(f"raft member {sender} is connected from another address")
         if address and sender != self._raft_id and self.address(sender) != address:
             self._announced_addresses[sender] = address
             self._transport.set_address(sender, address)
         self._transport.end_backoff(sender)  # a restarted member cannot vote until we reconnect
 
     @contextmanager
-    def watch_stream(self, sender: int, count_unread_bytes: Callable[[], int]) -> Iterator[None]:
+    def watch_stream(
+        self, sender: int, count_unread_bytes: Callable[[], int], address: str = ""
+    ) -> Iterator[None]:
         """Count partially received messages as contact with the peer while the block runs."""
-        stream = _Stream(sender, count_unread_bytes)
+        stream = _Stream(sender, count_unread_bytes, address)
         self._streams.add(stream)
         try:
             yield

@@ -45,7 +45,8 @@ class RaftService:
         if (first := await anext(requests, None)) is None:
             return StepResponse()
         sender = self._accept_stream(first.greeting)
-        with self._inbound.watch_stream(sender, lambda: len(context.received)):
+        address = first.greeting.address
+        with self._inbound.watch_stream(sender, lambda: len(context.received), address):
             async for request in requests:
                 if request.messages:
                     self._inbound.receive(sender, list(map(from_wire, request.messages)))

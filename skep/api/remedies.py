@@ -23,6 +23,7 @@ class NodeFault(Enum):
     IDENTITY = auto()  # the node is a member, but its key or certificate is unusable
     REMOVED = auto()  # the managers no longer know the node
     EXPIRED = auto()  # the managers renew its expired certificate only with a join token
+    CLONE = auto()  # a second machine has the node's identity, and is refused
     DOWN = auto()
     NO_QUORUM = auto()  # the node is a manager, and most managers do not answer it
 
@@ -51,6 +52,8 @@ def describe_remedy(fault: NodeFault, node: NodeFacts) -> str:  # noqa: PLR0911 
             return _describe_removal(node)
         case NodeFault.EXPIRED:
             return _describe_renewal(node)
+        case NodeFault.CLONE:
+            return _CLONE
         case _ if node.is_only_manager:
             return _RESTORE
         case NodeFault.MANAGER_STATE:
@@ -68,6 +71,12 @@ def append_remedy(cause: str, remedy: str) -> str:
     return f"{cause.removesuffix('.')}. {remedy}" if remedy else cause
 
 
+_CLONE: Final = (
+    "To make the refused machine a new node, run `skep node add USER@HOST`, or run there the "
+    "command that `docker swarm join-token worker` prints. That deletes its copy of the node's "
+    "identity and state; its volumes stay, as kept copies if they have a home. To keep it as the "
+    'node instead, see "A machine was cloned" in docs/reference/recovery.md'
+)
 _RESTORE: Final = (
     "It is the only manager, so do not leave the swarm. Put the files of its folder swarm back "
     "from a backup of this machine. Otherwise run `skep cluster restore FILE --key-file KEY` here: "

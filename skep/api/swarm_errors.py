@@ -5,10 +5,33 @@ The HTTP status codes follow the /swarm operations of Engine API 1.56, including
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from skep.api.cluster_errors import InvalidSpec, rpc_text
 from skep.api.errors import Conflict, Internal, InvalidArgument, Unauthenticated, Unavailable
+
+CLONE_REPORT_INTERVAL_S: Final = 10.0
+"""How often a refused machine tells the leader that it still exists."""
+
+
+class CloneRefused(Conflict):
+    """Another machine runs as this node."""
+
+    def __init__(self, node_name: str, address: str) -> None:
+        super().__init__(
+            f"this machine is a clone: it has the identity of the node {node_name}, which runs at "
+            f"{address}. So it runs no tasks and no manager"
+        )
+
+
+class MachineUndecided(Unavailable):
+    """The leader does not know yet whether a node has moved, or was cloned."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(
+            f"a machine still answers at this node's former address {address}, so the leader waits "
+            "to see whether this one is a clone"
+        )
 
 
 class NotInSwarm(Unavailable):

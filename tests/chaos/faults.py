@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from tests.chaos.clones import boot_clone
 from tests.integration.cluster.lan import kill_all, read_cmdline
 from tests.integration.cluster.shaping import LinkShape
 
@@ -241,6 +242,7 @@ FAULTS = {
     ),
     "manager-port-blocked": Fault(block("tcp dport 2377"), Harm.NONE, needs_manager=True),
     "slow-link": Fault(_shape_link, Harm.NONE, "", FOREVER),
+    "clone": Fault(boot_clone, Harm.NONE, "clone", FOREVER),
     "disk-full": Fault(_fill_disk, Harm.AT_THE_NODE, "disk", restarts=True),
     "disk-hung": Fault(_hang_disk, Harm.AT_THE_NODE, "disk", stops_writes=True),
     "disk-dead": Fault(

@@ -42,7 +42,7 @@ def _flush_and_reload_firewall(machine, _others, _chance):
 
 
 _PROVIDER_FAULTS = {
-    **FAULTS,
+    **{name: fault for name, fault in FAULTS.items() if name != "clone"},  # it would need a site
     # A relay replaces the link, so the requests must succeed again while the fault lasts.
     "one-link": replace(FAULTS["one-link"], finding="", harms_for_s=_RELAYED_WITHIN_S),
     "firewall-flushed": replace(FAULTS["firewall-flushed"], cause=_flush_and_reload_firewall),

@@ -53,7 +53,9 @@ class FakeReceiver:
         if self.refusal:
             raise self.refusal
 
-    def watch_stream(self, _sender: int, _count: Callable[[], int]) -> AbstractContextManager[None]:
+    def watch_stream(
+        self, _sender: int, _count: Callable[[], int], address=""
+    ) -> AbstractContextManager[None]:
         return nullcontext()
 
     def receive(self, _sender: int, messages: Sequence[Message]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.node_state import SavedMark, SavedNodeState
 from skep.api.errors import Internal
 
 
@@ -16,6 +16,8 @@ class FakeNodeFile:
         self.state = state
         self.has_log = has_log
         self.is_disk_full = False
+        self.mark = SavedMark()
+        self.refusal: str | None = None
         self.history: list[str] = []
 
     async def load(self) -> SavedNodeState | None:
@@ -37,6 +39,22 @@ class FakeNodeFile:
         self.history.append("save")
         self.state = state
 
+    async def load_mark(self) -> SavedMark:
+        """Return the disk's mark."""
+        return self.mark
+
+    async def save_mark(self, mark: SavedMark) -> None:
+        """Replace the disk's mark."""
+        self.mark = mark
+
+    async def load_refusal(self) -> str | None:
+        """Return why the machine is refused."""
+        return self.refusal
+
+    async def save_refusal(self, message: str) -> None:
+        """Record that the machine is refused."""
+        self.refusal = message
+
     async def clear_leftovers(self) -> None:
         """Delete leftover state."""
         await self.clear()
@@ -44,7 +62,8 @@ class FakeNodeFile:
     async def clear(self) -> None:
         """Delete all state."""
         self.history.append("clear")
-        self.state = None
+        self.state = self.refusal = None
+        self.mark = SavedMark()
         self.has_log = False
 
     async def back_up(self) -> None:

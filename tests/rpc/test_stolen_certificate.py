@@ -94,6 +94,8 @@ async def harness() -> AsyncIterator[Harness]:
         cluster = await stack.enter_async_context(service_cluster(workers=2))
         service_id = await _create_service_with_secret(cluster)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
+        # While w2 has a session, a second machine with its certificate is refused as a clone.
+        cluster.sessions.mark_disconnected("w2", cluster.agents["w2"].session_id)
         authority, members = Authority(), FakeNodeLookup()
         root = authority.certificate
         nodes = NodeBroker(cluster.sessions)

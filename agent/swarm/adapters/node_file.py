@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import zlib
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -14,10 +15,10 @@ import msgspec
 import structlog
 
 from agent.swarm.adapters.state_backups import check_backup, create_backup, restore_backup
-from agent.swarm.core.node_state import VERSION, SavedNodeState
+from agent.swarm.core.node_state import VERSION, SavedMark, SavedNodeState
 from skep.api.errors import Conflict, Internal
 from skep.api.swarm_errors import DamagedState
-from skep.process.atomic_files import fsync_paths, write_file
+from skep.process.atomic_files import fsync_paths, replace_file, write_file
 from skep.process.mirrored_file import DECODE_ERRORS, MirroredFile
 from skep.process.tasks import finish_in_thread
 
@@ -38,6 +39,8 @@ _MANAGER_FILES = (
 _UNFINISHED = "unfinished"
 _IDENTITY_FILES = (_RAFT_LOG, "keys.json", "certificates/node.crt", "certificates/node.key")
 _HISTORY = "history"
+_MARK = "mark"
+_REFUSAL = "clone"
 _CERTIFICATE_FILE_PATTERN = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
 # Maps each directory, innermost first, to a pattern for the files that the agent and the manager
 # create in it. Files that do not match are never deleted.
@@ -49,6 +52,7 @@ _SKEP_FILE_PATTERNS = {
     ".": re.compile(
         r"node\.(new|json(\.copy(\.new)?|\.damaged)?)|"
         r"((keys|unlock)\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
+        r"|(clone|mark)(\.new)?"
     ),
 }
 _LOST_AND_FOUND = "lost+found"
@@ -86,6 +90,23 @@ class DiskNodeFile:
     async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state."""
         await self._run_in_thread("write", lambda: self._save(state))
+
+    async def load_mark(self) -> SavedMark:
+        """Read the disk's mark."""
+        return await self._run_in_thread("read", self._load_mark)
+
+    async def save_mark(self, mark: SavedMark) -> None:
+        """Replace the disk's mark."""
+        await self._run_in_thread("write", lambda: self._save_mark(mark))
+
+    async def load_refusal(self) -> str | None:
+        """Read why this machine is refused."""
+        return await self._run_in_thread("read", self._load_refusal)
+
+    async def save_refusal(self, message: str) -> None:
+        """Record that this machine is refused."""
+        path = self.directory / _REFUSAL
+        await self._run_in_thread("write", lambda: replace_file(path, message.encode()))
 
     async def clear_leftovers(self) -> None:
         """Prepare the directory for a new swarm by deleting leftover state.
@@ -183,6 +204,35 @@ class DiskNodeFile:
         self._file.write(content, temporary=self._file.path.with_suffix(".new"))
         self._mark_finished()
 
+    def _load_mark(self) -> SavedMark:
+        path = self.directory / _MARK
+        try:
+            content = path.read_bytes()
+        except FileNotFoundError:
+            return SavedMark()
+        fsync_paths(path, self.directory)  # an earlier daemon may have died before its sync
+        with suppress(ValueError):
+            number, time_ns, _ = map(int, content.split())
+            if _encode_mark(mark := SavedMark(number, time_ns)) == content:
+                return mark
+        raise Internal(f"{path} is damaged")
+
+    def _save_mark(self, mark: SavedMark) -> None:
+        path, content = self.directory / _MARK, _encode_mark(mark)
+        if not path.exists() or path.stat().st_size != len(content):
+            replace_file(path, content)
+            return
+        # In place, which spares the file system's journal. The checksum shows a torn write.
+        with path.open("r+b", buffering=0) as file:
+            file.write(content)
+            os.fdatasync(file.fileno())
+
+    def _load_refusal(self) -> str | None:
+        try:
+            return (self.directory / _REFUSAL).read_text(errors="replace")
+        except FileNotFoundError:
+            return None
+
     def _clear(self) -> None:
         if not self.directory.exists():
             return
@@ -209,6 +259,11 @@ class DiskNodeFile:
         _remove_matching(self.directory / _HISTORY, _SKEP_FILE_PATTERNS[_HISTORY])
         if self.directory.exists():
             fsync_paths(self.directory)
+
+
+def _encode_mark(mark: SavedMark) -> bytes:
+    fields = b"%020d %020d" % (mark.number, mark.time_ns)
+    return b"%s %010d\n" % (fields, zlib.crc32(fields))
 
 
 def _remove_matching(directory: Path, pattern: re.Pattern[str]) -> None:

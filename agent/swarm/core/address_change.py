@@ -25,6 +25,7 @@ from agent.swarm.core.node_state import AddressSources, KnownManager, SavedNodeS
 from skep.api.types.node_health import NodeProblem
 
 _DOCS_HINT = '"When an address changes" in docs/reference/addresses.md'
+_MAX_FORMER_ADDRESSES = 3
 
 
 class MachineNetwork(Struct, frozen=True, kw_only=True):
@@ -115,6 +116,32 @@ def replace_lost_addresses(state: SavedNodeState, machine: MachineNetwork) -> Sa
         ),
         sources=sources,
     )
+
+
+def record_move(old: SavedNodeState, new: SavedNodeState) -> SavedNodeState:
+    """Return the state after a change of address, which a clone undergoes too."""
+    if new.advertise == old.advertise:
+        return new
+    former = [a for a in (*old.former_addresses, old.advertise) if a != new.advertise]
+    return replace(new, boot_id="", former_addresses=tuple(former[-_MAX_FORMER_ADDRESSES:]))
+
+
+def record_admission(
+    state: SavedNodeState, managers: tuple[KnownManager, ...], boot_id: str
+) -> SavedNodeState:
+    """Return the state in a session. Only a sole manager must still watch its former addresses."""
+    state = replace(state, managers=managers, boot_id=boot_id)
+    return replace(state, former_addresses=()) if list_other_managers(state) else state
+
+
+def list_former_addresses(state: SavedNodeState, addresses: Collection[str]) -> list[str]:
+    """Return the addresses at which another machine may run this node's manager.
+
+    The advertised address is among them if it is fixed, and this machine has lost its own.
+    """
+    has_lost_own = bool(state.local) and state.local not in addresses
+    candidates = [*state.former_addresses, *[state.advertise] * has_lost_own]
+    return [address for address in candidates if _get_host(address) not in addresses]
 
 
 def list_other_managers(state: SavedNodeState) -> list[str]:

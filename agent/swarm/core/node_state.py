@@ -44,10 +44,26 @@ class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
         return bool(self.listen or self.advertise or self.data_path)
 
 
+class Boot(Struct, frozen=True):
+    """One boot of the machine, and the monotonic time of the daemon's first start in it."""
+
+    id: str = ""
+    started_s: float = 0.0
+
+
+class SavedMark(Struct, frozen=True):
+    """The leader's last mark on this disk, with the time of its issue; zeros before the first."""
+
+    number: int = 0
+    time_ns: int = 0
+
+
 class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
     """A node's persistent state. `NodeAddresses` describes the address fields.
 
     `pending` is set until the node has received its first certificate.
+    boot_id:           the boot in which the leader has admitted this machine at this address.
+    former_addresses:  the last advertised addresses, where the original may run if this is a clone.
     """
 
     listen: str
@@ -58,6 +74,8 @@ class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
     pending: PendingJoin | None = None
     version: int = VERSION
     sources: AddressSources = AddressSources()
+    boot_id: str = ""
+    former_addresses: tuple[str, ...] = ()
 
 
 def initial_state(

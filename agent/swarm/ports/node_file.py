@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol
 
-from agent.swarm.core.node_state import SavedNodeState
+from agent.swarm.core.node_state import SavedMark, SavedNodeState
 
 
 class NodeFile(Protocol):
@@ -33,6 +33,22 @@ class NodeFile(Protocol):
 
     async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state durably. Errors: Internal."""
+        ...
+
+    async def load_mark(self) -> SavedMark:
+        """Return the disk's mark, which is durable on return. Errors: Internal."""
+        ...
+
+    async def save_mark(self, mark: SavedMark) -> None:
+        """Replace the mark durably, at the cost of one block. Errors: Internal."""
+        ...
+
+    async def load_refusal(self) -> str | None:
+        """Return why this machine is refused as a clone; None if it is not. Errors: Internal."""
+        ...
+
+    async def save_refusal(self, message: str) -> None:
+        """Record durably that this machine is a clone. Errors: Internal."""
         ...
 
     async def clear_leftovers(self) -> None:

@@ -193,8 +193,11 @@ def _detect_limits_v1() -> SupportedLimits:
 def _load_or_create_engine_id(path: Path) -> str:
     """Return the engine's id, which is generated at the first startup and kept in the data root."""
     stored_id = _read(path)
-    if stored_id:
-        return stored_id
+    return stored_id or create_engine_id(path)
+
+
+def create_engine_id(path: Path) -> str:
+    """Store a new id for the engine, and return it. Errors: Internal."""
     new_id = str(uuid.uuid4())
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

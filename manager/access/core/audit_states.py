@@ -45,7 +45,7 @@ from skep.api.types.trust import TrustPolicy
 
 DERIVED_KINDS: Final = frozenset(
     {"task", "revision", "rollout", "stack_revision", "sync_problem", "used_id_token"}
-    | {"node_volume", "volume_inventory", "local_image", "volume_operation"}
+    | {"node_volume", "volume_inventory", "node_machine", "local_image", "volume_operation"}
     | {"volume_backup", "backup_repository", "alert_queue", "revocation", "standby_copy"}
 )
 """Kinds that are not audited: they change only as a side effect of another change or operation."""

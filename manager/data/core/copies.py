@@ -11,6 +11,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import NodeVolume
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import VolumeID
+from skep.api.types.node_volumes import CLONED_COPY_KIND
 from skep.process.times import from_api_time
 
 
@@ -27,6 +28,8 @@ class CopyKind(StrEnum):
     """The volume was restored without its node, so only the copy may have the last writes."""
     FAILED = "failed"
     """A restore has installed this data, and was rolled back. A service may have written to it."""
+    CLONED = CLONED_COPY_KIND
+    """The machine was a clone of the volume's home, and has joined as a new node."""
 
     def matches(self, copy_name: str) -> bool:
         """Return whether a kept copy is of this kind."""
@@ -35,7 +38,9 @@ class CopyKind(StrEnum):
 
 def may_have_own_writes(copy_name: str) -> bool:
     """Return whether a kept copy may have writes that no user has given up."""
-    return CopyKind.LOST.matches(copy_name) or CopyKind.FAILED.matches(copy_name)
+    return any(
+        kind.matches(copy_name) for kind in (CopyKind.LOST, CopyKind.FAILED, CopyKind.CLONED)
+    )
 
 
 def get_operation_prefix(copy_name: str) -> str:

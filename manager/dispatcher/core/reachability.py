@@ -36,12 +36,13 @@ _PEER_REPORT_DELAY_S: Final = 15.0
 class AbsenceEvidence:
     """The probe results for one node since its session was lost.
 
-    is_reachable:  the latest probe result; None until the first probe.
+    is_reachable:     the latest probe result; None until the first probe.
+    has_host_failed:  the host has missed a probe, so it may have rebooted.
     """
 
     def __init__(self, since_s: float) -> None:
         self.is_reachable: bool | None = None
-        self._has_host_answered = False
+        self.has_host_failed = self._has_host_answered = False
         self._suspected_since_s = since_s
         self._silent_since_s = since_s
         self._confirmed_s = float("-inf")

@@ -74,11 +74,13 @@ def plan_changes(
 
 
 def forget_node(tx: Transaction, node_id: str) -> None:
-    """Delete the inventory records of a node that is being removed."""
+    """Delete the records of a removed node's volumes and machine."""
     for volume in tx.node_volumes.by(node=node_id):
         tx.node_volumes.remove(volume.id)
     if node_id in tx.volume_inventories:
         tx.volume_inventories.remove(node_id)
+    if node_id in tx.node_machines:
+        tx.node_machines.remove(node_id)
 
 
 def _write(

@@ -13,6 +13,7 @@
     core/architectures.py  keeps a declared database's files on one processor architecture
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
+    core/setbacks.py     marks the homes on a disk that has gone back in time
     core/hazards.py      predicts which data a deploy would leave behind, for the deploy plan
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/write/claims.py
     core/same_node.py    finds the one node of a stack's services with `skep.same-node`

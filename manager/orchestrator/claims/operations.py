@@ -32,6 +32,7 @@ from manager.orchestrator.claims.core.placement import (
     find_serving_task,
     get_hostname,
 )
+from manager.orchestrator.claims.core.setbacks import accept_data
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.replicated import get_replicas
@@ -90,12 +91,15 @@ async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
     """Pin a slot or a volume to another node, and return any warnings.
 
     The data is not copied, and tasks start on the new node only if their volumes exist there.
+    The present node may be named too, which accepts data that was set back.
     Errors:  NoSuchClaim, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
     def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name, env.rights)
-        return move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
+        warnings = move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
+        accept_data(tx, [tx.claims.require(claim.id) for claim in claims])
+        return warnings
 
     return await env.store.update(change)
 
@@ -122,7 +126,8 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
     for claim in moved.values():
         if reason := explain_other_architecture(tx, claim.name, claim.architecture, node):
             warnings.append(f"{reason}, so do not start it on copied files")
-        tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
+        hostname = node.description.Hostname
+        tx.claims.update(replace(claim, node_id=node.id, hostname=hostname, setback=None))
     return warnings
 
 

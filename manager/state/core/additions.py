@@ -177,6 +177,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "data_copy": 5,
         "architecture": 6,
         "only_task_id": 6,
+        "setback": 6,
     },
     Revision: {"stack_revision": 5},
     TaskStatus: {
@@ -213,6 +214,7 @@ KINDS: Final[dict[str, int]] = {
     "revocation": 5,
     "sealing_key": 5,
     "standby_copy": 5,
+    "node_machine": 6,
 }
 """The schema version that added each object kind."""
 

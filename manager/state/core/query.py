@@ -22,6 +22,7 @@ from manager.state.core.tables import (
     EXTENSIONS,
     LOCAL_IMAGES,
     NETWORKS,
+    NODE_MACHINES,
     NODE_VOLUMES,
     NODES,
     RESOURCES,
@@ -193,6 +194,7 @@ class View:
     configs = _RowsAttribute(CONFIGS)
     volumes = _RowsAttribute(VOLUMES)
     claims = _RowsAttribute(CLAIMS)
+    node_machines = _RowsAttribute(NODE_MACHINES)
     node_volumes = _RowsAttribute(NODE_VOLUMES)
     volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _RowsAttribute(VOLUME_OPERATIONS)

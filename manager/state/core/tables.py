@@ -26,6 +26,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.config import Config
 from manager.state.objects.image import LocalImage
+from manager.state.objects.machine import NodeMachine
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node, NodeVolume, VolumeInventory, intern_description
@@ -343,6 +344,7 @@ CLAIMS: Table[Claim] = Table(
         "source": TableIndex(lambda claim: [*{*claim.sources}], ("volumes", "reserved")),
         "source_name": TableIndex(lambda claim: [claim.name] if claim.source else [], ("source",)),
         "copy": TableIndex(lambda c: ["unready"] * c.has_unready_copy, ("data_copy", "volumes")),
+        "node": _attribute_index("node_id"),
         "folders": TableIndex(_bind_mount_scope_keys, ("source", "node_id")),
         "unnamed": TableIndex(_anonymous_volume_slot_keys, ("source", "slot", "node_id")),
         "owner": _attribute_index("owner"),
@@ -360,6 +362,7 @@ NODE_VOLUMES: Table[NodeVolume] = Table(
     group=attrgetter("node_id"),
 )
 VOLUME_INVENTORIES: Table[VolumeInventory] = Table("volume_inventory", VolumeInventory, {})
+NODE_MACHINES: Table[NodeMachine] = Table("node_machine", NodeMachine, {})
 LOCAL_IMAGES: Table[LocalImage] = Table(
     "local_image",
     LocalImage,
@@ -466,6 +469,6 @@ TABLES: Mapping[str, Table[Any]] = {
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
         VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES, REVOCATIONS,
-        STANDBY_COPIES, SEALING_KEYS,
+        STANDBY_COPIES, SEALING_KEYS, NODE_MACHINES,
     )
 }  # fmt: skip

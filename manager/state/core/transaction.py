@@ -31,6 +31,7 @@ from manager.state.core.tables import (
     EXTENSIONS,
     LOCAL_IMAGES,
     NETWORKS,
+    NODE_MACHINES,
     NODE_VOLUMES,
     NODES,
     RESOURCES,
@@ -189,6 +190,7 @@ class Transaction:
     configs = _EditableRowsAttribute(CONFIGS)
     volumes = _EditableRowsAttribute(VOLUMES)
     claims = _EditableRowsAttribute(CLAIMS)
+    node_machines = _EditableRowsAttribute(NODE_MACHINES)
     node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
     volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)

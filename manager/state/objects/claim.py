@@ -46,6 +46,19 @@ class DataCopy(Struct, frozen=True, kw_only=True, gc=False):
     needs_cleaning: bool = False
 
 
+class Setback(Struct, frozen=True, kw_only=True):
+    """The time span whose writes a home lacks, because its node's disk has gone back.
+
+    from_ns, to_ns:  the times of the disk's mark (0 without one), and of the last confirmed mark.
+    snapshots:       by volume, its last backup, if that was made after `from_ns`.
+    """
+
+    from_ns: int
+    to_ns: int
+    found_ns: int
+    snapshots: dict[str, str] = field(default_factory=dict)
+
+
 class Claim(StoredObject, frozen=True, kw_only=True):
     """The binding of one slot, or of one mount source (a volume or a host path), to a node.
 
@@ -62,6 +75,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     architecture:  of the node on which a declared database last ran on the data; else "".
     only_task_id:  for a volume of an image, the only task that has run well with it; "" while none
                    has, and None once several have.
+    setback:   set until a user has accepted or replaced the older data.
 
     A claim with a source but no node is a tombstone: it records that the claim was released, so
     that older copies of the data are not adopted again.
@@ -82,6 +96,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     data_copy: DataCopy | None = None
     architecture: str = ""
     only_task_id: str | None = None
+    setback: Setback | None = None
 
     @property
     def is_provisional(self) -> bool:

@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.machine import DiskMark
 from manager.state.objects.node import Node
 from skep.api.reasons.nodes import NodeReason
 from skep.api.types.cluster_networks import HostNetworks
@@ -59,7 +60,10 @@ _SEPARATOR = "; "
 
 
 class Registration(Struct, frozen=True, kw_only=True):
-    """An agent's description of itself when it registers; addresses are without ports."""
+    """An agent's description of itself when it registers; addresses are without ports.
+
+    source:  the address from which it connects; "" if a relay hides that.
+    """
 
     description: NodeDescription
     address: str
@@ -67,6 +71,10 @@ class Registration(Struct, frozen=True, kw_only=True):
     host_networks: HostNetworks | None = None
     has_disk_fault: bool = False
     key_digest: str = ""
+    source: str = ""
+    boot_id: str = ""
+    uptime_s: float = 0.0
+    disk_mark: DiskMark | None = None
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:

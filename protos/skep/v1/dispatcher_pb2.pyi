@@ -7,6 +7,13 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class MachineState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MACHINE_STATE_STARTING: _ClassVar[MachineState]
+    MACHINE_STATE_LEADING: _ClassVar[MachineState]
+    MACHINE_STATE_REFUSED: _ClassVar[MachineState]
+    MACHINE_STATE_LEAVING: _ClassVar[MachineState]
+
 class NodeRole(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     NODE_ROLE_UNSPECIFIED: _ClassVar[NodeRole]
@@ -28,6 +35,10 @@ class AssignmentKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ASSIGNMENT_KIND_CONFIG: _ClassVar[AssignmentKind]
     ASSIGNMENT_KIND_NETWORK: _ClassVar[AssignmentKind]
     ASSIGNMENT_KIND_VOLUME: _ClassVar[AssignmentKind]
+MACHINE_STATE_STARTING: MachineState
+MACHINE_STATE_LEADING: MachineState
+MACHINE_STATE_REFUSED: MachineState
+MACHINE_STATE_LEAVING: MachineState
 NODE_ROLE_UNSPECIFIED: NodeRole
 NODE_ROLE_WORKER: NodeRole
 NODE_ROLE_MANAGER: NodeRole
@@ -86,7 +97,7 @@ class ApiValue(_message.Message):
     def __init__(self, version: _Optional[int] = ..., msgpack: _Optional[bytes] = ...) -> None: ...
 
 class SessionRequest(_message.Message):
-    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe", "host_networks", "has_disk_fault")
+    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe", "host_networks", "has_disk_fault", "boot_id", "uptime_s", "disk_mark")
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -95,6 +106,9 @@ class SessionRequest(_message.Message):
     IS_PROBE_FIELD_NUMBER: _ClassVar[int]
     HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     HAS_DISK_FAULT_FIELD_NUMBER: _ClassVar[int]
+    BOOT_ID_FIELD_NUMBER: _ClassVar[int]
+    UPTIME_S_FIELD_NUMBER: _ClassVar[int]
+    DISK_MARK_FIELD_NUMBER: _ClassVar[int]
     description: ApiValue
     previous_session_id: str
     address: str
@@ -103,7 +117,34 @@ class SessionRequest(_message.Message):
     is_probe: bool
     host_networks: HostNetworks
     has_disk_fault: bool
-    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ..., host_networks: _Optional[_Union[HostNetworks, _Mapping]] = ..., has_disk_fault: _Optional[bool] = ...) -> None: ...
+    boot_id: str
+    uptime_s: float
+    disk_mark: DiskMark
+    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ..., host_networks: _Optional[_Union[HostNetworks, _Mapping]] = ..., has_disk_fault: _Optional[bool] = ..., boot_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., disk_mark: _Optional[_Union[DiskMark, _Mapping]] = ...) -> None: ...
+
+class DiskMark(_message.Message):
+    __slots__ = ("number", "time_ns")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    TIME_NS_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    time_ns: int
+    def __init__(self, number: _Optional[int] = ..., time_ns: _Optional[int] = ...) -> None: ...
+
+class CheckMachineRequest(_message.Message):
+    __slots__ = ("machine", "state")
+    MACHINE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    machine: SessionRequest
+    state: MachineState
+    def __init__(self, machine: _Optional[_Union[SessionRequest, _Mapping]] = ..., state: _Optional[_Union[MachineState, str]] = ...) -> None: ...
+
+class CheckMachineResponse(_message.Message):
+    __slots__ = ("is_final", "addresses")
+    IS_FINAL_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    is_final: bool
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, is_final: _Optional[bool] = ..., addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HostNetworks(_message.Message):
     __slots__ = ("subnets", "routes", "bridges")
@@ -166,7 +207,7 @@ class Manager(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("session_id", "connections", "usage", "traffic", "time_ms", "repeats_health_reports", "lag_bytes")
+    __slots__ = ("session_id", "connections", "usage", "traffic", "time_ms", "repeats_health_reports", "lag_bytes", "disk_mark")
     class LagBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -181,6 +222,7 @@ class HeartbeatRequest(_message.Message):
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     REPEATS_HEALTH_REPORTS_FIELD_NUMBER: _ClassVar[int]
     LAG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_MARK_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     connections: ConnectionCounts
     usage: UsageReport
@@ -188,21 +230,24 @@ class HeartbeatRequest(_message.Message):
     time_ms: int
     repeats_health_reports: bool
     lag_bytes: _containers.ScalarMap[str, int]
-    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ..., time_ms: _Optional[int] = ..., repeats_health_reports: _Optional[bool] = ..., lag_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    disk_mark: DiskMark
+    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ..., time_ms: _Optional[int] = ..., repeats_health_reports: _Optional[bool] = ..., lag_bytes: _Optional[_Mapping[str, int]] = ..., disk_mark: _Optional[_Union[DiskMark, _Mapping]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms", "task_traffic_period_ms")
+    __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms", "task_traffic_period_ms", "next_mark")
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_SERVICES_FIELD_NUMBER: _ClassVar[int]
     USAGE_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     TASK_TRAFFIC_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_MARK_FIELD_NUMBER: _ClassVar[int]
     period_ms: int
     counted_services: _containers.RepeatedScalarFieldContainer[str]
     usage_period_ms: int
     time_ms: int
     task_traffic_period_ms: int
-    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ..., time_ms: _Optional[int] = ..., task_traffic_period_ms: _Optional[int] = ...) -> None: ...
+    next_mark: DiskMark
+    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ..., time_ms: _Optional[int] = ..., task_traffic_period_ms: _Optional[int] = ..., next_mark: _Optional[_Union[DiskMark, _Mapping]] = ...) -> None: ...
 
 class ConnectionCounts(_message.Message):
     __slots__ = ("counts",)

@@ -18,6 +18,8 @@ class ErrorReason(StrEnum):
     MANAGER_TIMEOUT = auto()
     MANAGER_CUT_OFF = auto()
     """A manager may not leave, since it does not reach the others."""
+    CLONE = auto()
+    """Another machine runs as this node."""
     OUT_OF_SEQUENCE = auto()
     """The object has changed since the client read it."""
     NO_SUCH_NODE = auto()
@@ -38,6 +40,7 @@ parse_error_message: Final = create_parser(
         ErrorReason.NOT_A_MANAGER: r"\AThis node is not a swarm manager\. Worker nodes can't",
         ErrorReason.MANAGER_TIMEOUT: r"\Athe manager does not answer\Z",
         ErrorReason.MANAGER_CUT_OFF: "Doing so may lose the consensus",
+        ErrorReason.CLONE: r"\Athis machine is a clone",
         ErrorReason.OUT_OF_SEQUENCE: "out of sequence",
         ErrorReason.NO_SUCH_NODE: r"node \S+ not found",
         ErrorReason.NO_SUCH_STACK: r"\Astack \S+ not found\Z",

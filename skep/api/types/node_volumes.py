@@ -11,6 +11,8 @@ from msgspec import Struct, msgpack
 
 MAX_TEXT_LENGTH: Final = 255
 """The maximum length of each field of a reported volume."""
+CLONED_COPY_KIND: Final = "cloned"
+"""A clone that becomes a new node keeps each volume that has a home as `VOLUME.cloned-ID`."""
 
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "lustre", "9p", "virtiofs"}

@@ -149,6 +149,16 @@ class Lan:
             outside = self._port_namespace(number)
             run("tc", "-n", outside, "qdisc", "replace", "dev", f"port{number}", *bucket)
 
+    @contextmanager
+    def extra_host(self) -> Iterator[int]:
+        """Add a namespace for the duration of the block, and yield its number."""
+        self._add_host(self.size)
+        try:
+            yield self.size
+        finally:
+            self._in_switch("ip", "link", "del", f"port{self.size}")
+            run("ip", "netns", "del", self.namespace(self.size))
+
     def replace_host(self, number: int) -> None:
         """Give a host without processes a fresh namespace, as after a reboot. It is unplugged."""
         mac = run("ip", "-n", self.namespace(number), "-br", "link", "show", "eth0").split()[2]

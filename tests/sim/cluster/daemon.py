@@ -10,9 +10,11 @@ from agent.access.replica import AccessReplica
 from agent.feature import DaemonContext, NodeContext
 from agent.hooks import Hooks
 from agent.host.core.addresses import HostInterfaces, Interface
+from agent.swarm.adapters.boot_file import load_boot
 from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.adapters.node_file import DiskNodeFile
 from agent.swarm.certificates import NodeCertificates
+from agent.swarm.clones import follow_refusals
 from agent.swarm.core.description import build_node_description
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.env import SwarmEnv, SwarmMembership
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from tests.sim.cluster.machine import Machine
 
 _IMPORT_S = 1.0
+_NODE_WRITES = ("save", "save_mark", "save_refusal")
 _CERTIFICATE_WRITES = ("replace", "replace_roots", "change_passphrase")
 
 
@@ -62,7 +65,7 @@ class SimulatedDaemon:
         address = machine.address
         self.env = SwarmEnv(
             membership=self.membership,
-            file=OnDisk(DiskNodeFile(machine.data_root / "swarm"), machine.disk, ("save",)),
+            file=OnDisk(DiskNodeFile(machine.data_root / "swarm"), machine.disk, _NODE_WRITES),
             manager=None,
             clock=process,
             host_interfaces=_answer(HostInterfaces([Interface("eth0", (IPv4Address(address),))])),
@@ -75,6 +78,7 @@ class SimulatedDaemon:
             describe=self._describe,
             new_node=self._create_node,
             remove_tasks=_answer(None),
+            stop_serving=self._stop_serving,
         )
         process.create_task(self._main())
 
@@ -100,6 +104,7 @@ class SimulatedDaemon:
             self._machine.exit_process(self.process, error.message)
             return
         await resume(self.env)
+        self.process.create_task(follow_refusals(self.env))
         failure = await wait_first(self._stop.wait(), self.membership.wait_for_failure())
         if (node := self.membership.node) is not None:
             if not self._has_live_restore:
@@ -109,6 +114,10 @@ class SimulatedDaemon:
         for container in () if self._has_live_restore else self._machine.engine.list_running():
             self._machine.engine.end(container, 143)
         self._machine.exit_process(self.process, "" if failure is True else failure.message)
+
+    async def _stop_serving(self) -> None:
+        for container in self._machine.engine.list_running():
+            self._machine.engine.end(container, 137)
 
     async def _describe(self) -> NodeDescription:
         return build_node_description(self._machine.describe(), installed_version())
@@ -130,6 +139,9 @@ class SimulatedDaemon:
             supervisor=self.supervisor,
             follow_events=wait_forever,
             on_failure=self.membership.record_failure,
+            on_refusal=self.membership.record_refusal,
+            boot=load_boot(machine.exec_root, self.process.now_s()),
+            list_addresses=env.list_addresses,
         )
         node = SwarmNode(node_env, state)
         context = NodeContext(self._context, node)

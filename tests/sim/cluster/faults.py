@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from tests.sim.cluster.clones import clone
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.machine import Machine
@@ -166,4 +167,5 @@ FAULTS: dict[str, Fault] = SHORT_FAULTS | {
     "hung disk": partial(break_disk, DiskState.HUNG),
     "clock jump": jump_clock,
     "crash container": crash_container,
+    "clone": clone,
 }

@@ -121,6 +121,7 @@ def _create_tasks(context: NodeContext, machine: Machine) -> Hooks:
         node=lambda: TemplateNodeInfo(context.node.node_id, machine.name, "linux", "x86_64"),
         networks=context.get(OverlaySync),
         get_compatibility_level=lambda: machine.level,
+        is_admitted=lambda: context.node.is_admitted,
     )
     worker = machine.task_worker = context.add(TaskWorker(env))
     context.add(worker.log_publisher)

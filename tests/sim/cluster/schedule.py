@@ -30,7 +30,8 @@ from tests.sim.cluster.second_writers import (
     remove_second_service,
     warns_of_empty_volume,
 )
-from tests.sim.cluster.shop import DATABASE, MIGRATION, WEB, Shop
+from tests.sim.cluster.setbacks import check_setback
+from tests.sim.cluster.shop import DATA, DATABASE, MIGRATION, WEB, Shop
 from tests.sim.cluster.stand_in_rules import check_short_cut
 from tests.sim.cluster.status import check_recovery, watch_status
 from tests.sim.cluster.world import World
@@ -127,6 +128,8 @@ class Schedule:
         if self._cluster.world.seed % 3 == 0:
             await self._release_canary()
         await self._wait_converged()
+        if self._cluster.world.seed % 5 == 0:
+            await self._set_back_home()
         # It comes last, because a recovery leaves findings that only the user can end.
         if self._cluster.world.seed % 2 == 0:
             self._trace.add("schedule", "backups, restores and recoveries")
@@ -170,6 +173,12 @@ class Schedule:
         self._trace.add("schedule", "a canary", f"crashes: {crashes}")
         catalog = Catalog(self._cluster, self._oracle)
         await catalog.run_episode(self._faults or [*FAULTS], crashes=crashes)
+
+    async def _set_back_home(self) -> None:
+        ((home, _),) = self._cluster.list_running(DATABASE)
+        self._trace.add("schedule", "an old disk", f"on {home}")
+        await check_setback(self._cluster, self._oracle, home, DATA)
+        await self._wait_converged()
 
     async def _change_without_faults(self) -> None:
         self._trace.add("schedule", "a change without faults")

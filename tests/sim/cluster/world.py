@@ -42,6 +42,7 @@ class World:
         self.storage = Storage()
         self.groups = SimulatedGroups(self)
         self.directory = Path()
+        self.clone_count = 0
         self.addresses_by_node_id: dict[str, str] = {}
         self._user = Process(self.scheduler, "user", self.now_ns)
         self._violation = self._user.create_future()

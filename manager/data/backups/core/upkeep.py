@@ -14,6 +14,7 @@ from manager.data.backups.core.schedule import count_failure
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.setbacks import is_set_back
 from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
@@ -32,7 +33,8 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
     Only this cluster's snapshots expire, and only while their volume has backup labels that choose
     this repository: the default must not replace the retention of a stack that was removed.
     A set stays as long as one of its snapshots does.
-    Nor does a scope's retention apply to the snapshots of the stack's former scope.
+    Nor does a scope's retention apply to the snapshots of the stack's former scope, or any while
+    the volume's home is set back.
     """
     writer_id, groups = get_writer_id(state), defaultdict(list)
     for snapshot in snapshots:
@@ -41,7 +43,7 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
     sets, expired = map_sets(snapshots), list[str]()
     for volume, settings in list_backup_settings(state).items():
-        if settings.repository == secret:
+        if settings.repository == secret and not is_set_back(state, *volume):
             record = find_backup_record(state, *volume)
             select = partial(select_dispensable, settings=settings, record=record)
             # The parts of an incomplete set age like the others, but displace no whole set.

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from manager.data.core.standby_plans import STORE_INTERVAL_NS, StandbyPlan
 from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.setbacks import is_set_back
 from manager.state.core.transaction import Transaction
-from manager.state.objects.standby_copy import StandbyCopy
+from manager.state.objects.standby_copy import CopiedVolume, StandbyCopy
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, has_session
 from manager.state.queries.stacks import find_latest, list_services
@@ -26,14 +27,22 @@ def explain_pause(state: State, plan: StandbyPlan, copy_id: str) -> str:
         if (node := state.nodes.get(node_id)) is None or not has_session(node):
             return f"{get_node_name(state, node_id)} is not connected"
     for volume in copy.volumes:
-        claims = list_volume_claims(state, volume.name, volume.owner)
-        if all(claim.node_id != home_id or claim.has_unready_copy for claim in claims):
-            return f"{volume.name} has another home, or a data copy that is not ready"
+        if reason := _explain_unfit_source(state, volume, home_id):
+            return reason
         for operation in list_volume_operations(state, volume.name, volume.owner):
             if operation.is_active and _goes_first(operation, copy):
                 return f"it waits for the {operation.title}"
     if copy.dump_node_id and is_migrating(state, copy.owner):
         return "it waits for the jobs of a deploy"
+    return ""
+
+
+def _explain_unfit_source(state: State, volume: CopiedVolume, home_id: str) -> str:
+    claims = list_volume_claims(state, volume.name, volume.owner)
+    if all(claim.node_id != home_id or claim.has_unready_copy for claim in claims):
+        return f"{volume.name} has another home, or a data copy that is not ready"
+    if is_set_back(state, volume.name, volume.owner):
+        return f"the home of {volume.name} went back in time, so this copy may be newer"
     return ""
 
 

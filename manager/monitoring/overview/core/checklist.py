@@ -11,6 +11,7 @@ from manager.access.core.findings import check_access, check_audit_log, check_so
 from manager.access.oidc.core.providers import check_providers
 from manager.data.standby.core.findings import check_standby_copies
 from manager.data.status.core.findings import check_data
+from manager.data.status.core.setbacks import check_setbacks
 from manager.gateway.core.maintenance import check_maintenance
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
@@ -20,6 +21,7 @@ from manager.images.core.stranded import check_stranded_images
 from manager.monitoring.alerts.core.outbox import check_deliveries
 from manager.monitoring.overview.core.certificates import check_expired_signers
 from manager.monitoring.overview.core.checks import CURRENT, MISSING, CheckResults
+from manager.monitoring.overview.core.clones import check_clones
 from manager.monitoring.overview.core.cluster import (
     check_learners,
     check_manager_links,
@@ -130,6 +132,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
     yield "nodes", partial(check_nodes, view, now_ns, has_leader=observed.has_leader)
+    yield "nodes", partial(check_clones, view)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)
@@ -141,6 +144,7 @@ def _iter_state_checks(view: View, observed: Observations, now_ns: int) -> _Chec
     yield "volumes", partial(check_writers, view)
     yield "volumes", partial(check_first_starts, view)
     yield "volumes", partial(check_split_stacks, view)
+    yield "volumes", partial(check_setbacks, view)
     yield "volumes", partial(check_standby_copies, view, now_ns)
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)

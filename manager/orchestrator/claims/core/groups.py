@@ -28,6 +28,7 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.labels import is_single_server
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
+from manager.orchestrator.claims.core.setbacks import accept_refilled_members
 from manager.orchestrator.claims.core.writers import wants_tasks
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, source_claim_id
@@ -68,6 +69,7 @@ def record_primary(tx: Transaction, old: Task, task: Task) -> None:
         role = MemberRole.PRIMARY if claim.slot == primary.slot else MemberRole.STANDBY
         if claim.last_role is not role:
             tx.claims.update(replace(claim, last_role=role))
+    accept_refilled_members(tx, service, primary)
 
 
 def get_generation(state: State, consumer: VolumeConsumer) -> int:

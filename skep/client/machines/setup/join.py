@@ -14,6 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError, Unavailable
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.nodes import Node, NodeAvailability
 from skep.api.types.swarm import Swarm, SwarmJoinRequest
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
@@ -95,7 +96,8 @@ def _undo_join(api: ApiClient, machine: Machine) -> str:
         # In this order, a repeat recognizes the state after any interruption.
         if swarm.NodeID:
             _remove_node(api, swarm.NodeID)
-        if swarm.LocalNodeState != "inactive":
+        is_clone = ErrorReason.CLONE in parse_error_message(swarm.Error)
+        if swarm.LocalNodeState != "inactive" and not is_clone:
             _leave(machine)
     except SkepError as error:
         return (

@@ -69,7 +69,7 @@ def _check_installation(cluster: Cluster, host: Host) -> Iterator[str]:
     facts = host.facts
     if (program := facts.programs.get("skep", _PACKAGED_PROGRAM)) != _PACKAGED_PROGRAM:
         yield f"it has a Skep that is not from the package, {program}: remove that first"
-    if host.is_in_swarm:
+    if host.is_in_swarm and not host.is_clone:
         if not cluster.has_stale_membership(host):
             yield (
                 "it is already a node of another swarm, or was removed from this one. To end that "
@@ -116,7 +116,6 @@ def _check_name(cluster: Cluster, host: Host, earlier: Sequence[Host]) -> Iterat
             return
     for node in cluster.nodes if cluster.find_node(host) is None else ():
         if node.Description.Hostname.lower() == hostname.lower():
-            yield (
-                f"the node {node.ID} has the same host name, {hostname}: {advice}, or remove that "
-                f"node if its machine is gone: docker node rm {node.ID}"
-            )
+            removal = f", or remove that node if its machine is gone: docker node rm {node.ID}"
+            remedy = advice if host.is_clone else advice + removal
+            yield f"the node {node.ID} has the same host name, {hostname}: {remedy}"

@@ -10,6 +10,7 @@ from msgspec import Struct
 from skep.api.labels.table.api_port import TLS, TLS_PORT, TLS_WORKERS
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
+from skep.api.reasons.errors import ErrorReason, parse_error_message
 from skep.api.types.nodes import Node, NodeRole
 from skep.api.types.swarm import LocalNodeState, SwarmInfo
 from skep.client.machines.core.facts import Facts, Login, Port
@@ -43,6 +44,11 @@ class Host(Struct, frozen=True, kw_only=True):
     def is_in_swarm(self) -> bool:
         """Whether it is a node of any swarm, or is becoming one."""
         return self.swarm.LocalNodeState != LocalNodeState.INACTIVE
+
+    @property
+    def is_clone(self) -> bool:
+        """Whether it is refused as the clone of a node, so that a join makes it a new one."""
+        return ErrorReason.CLONE in parse_error_message(self.swarm.Error)
 
 
 class Manager(Struct, frozen=True, kw_only=True):
@@ -115,7 +121,7 @@ class Cluster(Struct, frozen=True, kw_only=True):
         addresses = {peer.Addr for peer in host.swarm.RemoteManagers or ()}
         own = {node.ManagerStatus.Addr for node in self.nodes if node.ManagerStatus}
         is_ours = not host.swarm.NodeID or bool(own & addresses)
-        is_unlisted = host.is_in_swarm and self.find_node(host) is None
+        is_unlisted = host.is_in_swarm and not host.is_clone and self.find_node(host) is None
         return self.is_unfinished(host) and is_unlisted and is_ours
 
 

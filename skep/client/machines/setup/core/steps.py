@@ -69,6 +69,8 @@ def describe_join(cluster: Cluster, placement: Placement) -> Iterator[str]:
     if node is None:
         if cluster.has_stale_membership(host):
             yield "end the join that was interrupted"
+        elif host.is_clone:
+            yield "delete its copy of another node's identity, and keep its volumes as copies"
         address = explain_address(host, placement.ip) if placement.ip else ""
         yield f"join at {address}" if address else "join, and dial out to the other nodes"
         yield f"be a {placement.role}{reason}"

@@ -36,6 +36,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA, RootRotation
 from manager.state.objects.config import Config
 from manager.state.objects.image import LocalImage, LocalTag
+from manager.state.objects.machine import Clone, DiskMark, NodeMachine
 from manager.state.objects.network import Network
 from manager.state.objects.node import (
     IssuanceState,
@@ -174,6 +175,9 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.sealing_keys.create(SealingKey(id="se1", key=b"KEY"))
         copied = [CopiedVolume(name="data", owner="shop")]
         tx.standby_copies.create(StandbyCopy(id="sc1", node_id="n1", volumes=copied, time_ns=1))
+    if schema >= 6:
+        clones = (Clone(address="10.0.0.2", hostname="copy"),)
+        tx.node_machines.create(NodeMachine(id="n1", mark=DiskMark(2, 3), clones=clones))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )

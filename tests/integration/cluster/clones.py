@@ -1,0 +1,44 @@
+"""Clones: hosts that boot from a copy of another host's data root."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from pathlib import Path
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.lan import run
+from tests.support.waiting import wait_until
+
+_TIMEOUT_S = 90
+
+
+@contextmanager
+def run_clone(original: Host, at_rest: AbstractContextManager[object]) -> Iterator[Host]:
+    """Yield a new host on the original's LAN, once it is refused as a clone.
+
+    at_rest:  keeps the original from writing during the second, short pass of the copy.
+    """
+    lan = original.network
+    with ExitStack() as stack:
+        number = stack.enter_context(lan.extra_host())
+        root = Path(tempfile.mkdtemp(prefix=f"skep-{lan.name}-{number}-"))
+        cgroup = "--cgroup-parent", f"/skep-{lan.name}/clone"
+        clone = Host(root, lan.name, cgroup, lan=lan, number=number)
+        stack.callback(clone.destroy)
+        copy = "rsync", "-aHXx", "--numeric-ids", "--delete", f"{original.root}/data", str(root)
+        run(*copy, check=False)  # files may vanish meanwhile
+        with at_rest:
+            run(*copy)
+        clone.start()
+        wait_until(lambda: "is a clone" in clone.info()["Error"], "the refusal", _TIMEOUT_S)
+        yield clone
+
+
+def list_container_starts(host: Host) -> list[str]:
+    """Return the names of the containers that a host's present daemon has started."""
+    flags = "--since=1", "--until=0s", "--filter=event=start", "--format={{json .}}"
+    events = map(json.loads, host.docker("events", *flags).stdout.splitlines())
+    return [event["Actor"]["Attributes"]["name"] for event in events]
