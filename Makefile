@@ -86,7 +86,7 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
-	@packaging/client_programs.sh mysql mysql8 mariadb105 mongodb mongosh
+	@packaging/client_programs.sh mysql mysql8 mariadb105 mongodb mongosh faketime
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or LOAD=40

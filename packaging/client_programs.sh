@@ -158,7 +158,7 @@ install_oidc() { # npm's oidc-provider
     ln -s "$(command -v node)" env/bin/node
 }
 
-install_faketime() { # for `make test-chaos`; with Debian 12's build, Python's time.sleep fails
+install_faketime() { # for shifted clocks; with Debian 12's build, Python's time.sleep fails
     SOURCES=1 "$top/../../packaging/take_packages.sh" trixie "$PWD/source" faketime ||
         fail "cannot download Debian's source of faketime; this needs apt-get and dpkg."
     make -s -C source/faketime/src libfaketimeMT.so.1

@@ -15,6 +15,7 @@ from manager.state.core.tables import NODES, TASKS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
+from manager.state.queries.downtimes import compute_running_ns, list_downtimes
 from manager.state.queries.node_status import is_up
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.task_state import apply_status
@@ -48,12 +49,14 @@ class OrphanLoop:
     def resync(self, view: View) -> None:
         """Set a deadline for each node that is down or was removed.
 
-        The time that a node has been down is counted from its last update.
+        The time that a node has been down is counted from its last update, without the time
+        for which the whole cluster was off.
         """
-        self._deadlines_s = {}
+        self._deadlines_s, downtimes = {}, list_downtimes(view)
         for node in view.nodes:
             if _is_gone(node):
-                down_s = max(self._now_ns() - node.meta.updated_ns, 0) / SECOND_NS
+                down_ns = compute_running_ns(downtimes, node.meta.updated_ns, self._now_ns())
+                down_s = down_ns / SECOND_NS
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for node_id in view.list_keys(TASKS, "node"):
             if node_id not in view.nodes and any(map(is_live_task, view.tasks.by(node=node_id))):

@@ -78,7 +78,7 @@ def test_worker_leaves_and_joins_again(hosts: Cluster) -> None:
     manager, _, worker = hosts
     before = worker.info()["NodeID"]
 
-    shell.run(worker, example("recovery.md", "leave"))
+    shell.run(worker, "docker swarm leave --force")
     join_as_printed(worker, manager, "worker")
 
     assert worker.info()["LocalNodeState"] == "active"

@@ -13,7 +13,7 @@ from manager.ca.core.tokens import verify_join_token
 from manager.state.core.query import View
 from manager.state.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.state.objects.node import Node
-from manager.state.queries.downtimes import compute_running_ns
+from manager.state.queries.downtimes import compute_running_ns, list_downtimes
 from manager.state.queries.node_status import has_left, has_session
 from manager.state.refs import get_cluster
 from skep.api.types.nodes import NodeRole
@@ -52,7 +52,7 @@ def _describe_long_absence(view: View, node: Node, now_ns: int) -> str:
     if not node.offline_since_ns:
         return "the cluster does not know when the node was last ready"
     lifetime_ns = get_cluster(view.clusters).spec.CAConfig.NodeCertExpiry or DEFAULT_CERT_EXPIRY_NS
-    if compute_running_ns(view, node.offline_since_ns, now_ns) > lifetime_ns:
+    if compute_running_ns(list_downtimes(view), node.offline_since_ns, now_ns) > lifetime_ns:
         return "the cluster has run without the node for longer than a certificate lasts"
     return ""
 

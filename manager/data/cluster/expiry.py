@@ -11,6 +11,7 @@ from manager.data.repositories.core.access import Repository
 from manager.data.repositories.core.records import get_writer_id
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.objects.backup import CLUSTER_STATE
+from manager.state.queries.downtimes import list_downtimes
 from skep.api.types.cluster_backups import ClusterSnapshot
 from skep.api.types.volume_steps import ForgetClusterSnapshots, ListClusterSnapshots, StepDone
 
@@ -29,7 +30,12 @@ async def forget_expired(run: OperationRun, repository: Repository, node_id: str
     settings, record = find_backup_settings(view, CLUSTER_STATE, ""), find_record(view)
     last_good_id = record.last_good.snapshot_id if record and record.last_good else ""
     ids = list_expired_ids(
-        own, settings.retention, settings.zone, last_good_id, now_ns=run.store.now_ns()
+        own,
+        settings.retention,
+        settings.zone,
+        last_good_id,
+        now_ns=run.store.now_ns(),
+        downtimes=list_downtimes(view),
     )
     for start in range(0, len(ids), _MAX_IDS_PER_STEP):
         step = ForgetClusterSnapshots(Repository=access, IDs=ids[start:][:_MAX_IDS_PER_STEP])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -41,11 +42,15 @@ def record_downtime(tx: Transaction, duration_ns: int) -> None:
         )
 
 
-def compute_running_ns(state: View | Transaction, since_ns: int, now_ns: int) -> int:
+def list_downtimes(state: View | Transaction) -> list[Downtime]:
+    """Return the recorded downtimes, oldest first."""
+    return [downtime for cluster in state.clusters for downtime in cluster.downtimes]
+
+
+def compute_running_ns(downtimes: Iterable[Downtime], since_ns: int, now_ns: int) -> int:
     """Return for how long the cluster has run between two times."""
     off_ns = sum(
         max(min(downtime.end_ns, now_ns) - max(downtime.start_ns, since_ns), 0)
-        for cluster in state.clusters
-        for downtime in cluster.downtimes
+        for downtime in downtimes
     )
     return max(now_ns - since_ns - off_ns, 0)

@@ -6,10 +6,11 @@ import shutil
 import pytest
 
 from agent.swarm.init import init
+from manager.ca.core.tokens import verify_join_token
 from protos.call import NotAllowed
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from skep.api.remedies import NodeFault
-from skep.api.swarm_errors import AlreadyInSwarm
+from skep.api.swarm_errors import AlreadyInSwarm, InvalidJoinToken
 from skep.api.types.swarm import SwarmInitRequest
 from skep.pki.errors import RenewalNeedsToken
 from skep.process.times import DAY_NS
@@ -17,8 +18,12 @@ from skep.transport.channel import Stub
 from tests.sim.cluster.clocks import DAY_S, SLOW_RAFT, create_cron_job, get_store, has_offset
 from tests.sim.cluster.cluster import run_in
 from tests.sim.cluster.convergence import wait_converged
+from tests.sim.cluster.gallery import GALLERY, TAKEOVER, Gallery
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.long_outages import join_again, run_for_days, switch_off_cluster
+from tests.sim.cluster.oracle import Oracle
+from tests.sim.cluster.previews import PREVIEW
+from tests.sim.cluster.scenarios import observe
 from tests.sim.cluster.shop import DATABASE
 from tests.sim.cluster.world import wait_until
 
@@ -40,8 +45,12 @@ async def wait_for_fault(machine, fault):
 
 
 async def wait_until_ready(cluster, machine):
-    assert await wait_until(lambda: machine.node and machine.node.status.has_session, 90)
-    assert await cluster.read_node_state(machine) == "ready"
+    def is_ready():
+        if not (cluster.leader and machine.node and machine.node.status.has_session):
+            return False
+        return get_store(cluster).view().nodes.require(machine.node.node_id).status.State == "ready"
+
+    assert await wait_until(is_ready, 90)
 
 
 async def renew(machine):
@@ -152,7 +161,8 @@ async def test_worker_that_alone_was_away_keeps_its_id_with_a_join_token(cluster
     worker.power_on()
 
     await wait_for_fault(worker, NodeFault.EXPIRED)
-    [problem] = await list_problems(cluster)
+    await wait_until_ready(cluster, manager)
+    [problem] = [p for p in await list_problems(cluster) if p.Name == "w1"]
     for text in (problem.Message, f"{worker.node.error_message} {worker.node.remedy}"):
         assert "certificate expired at 2027-04-15 " in text
         assert "`docker swarm join-token worker`" in text
@@ -299,3 +309,79 @@ async def test_missed_runs_of_a_schedule_are_one_run_at_most(cluster):
     await run_for_days(cluster, 1)
     await asyncio.sleep(60)
     assert count_runs() > runs
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=1, spec=SLOW_RAFT)
+async def test_tokens_and_keys_are_replaced_once_and_a_preview_stays(cluster):
+    swarm = await cluster.request("GET", "/swarm")
+    swarm["Spec"]["Labels"] = {
+        "skep.join-token.ttl": "24h",
+        "skep.identity.issuer": "https://a.test",
+    }
+    target = f"/swarm/update?version={swarm['Version']['Index']}"
+    await cluster.request("POST", target, swarm["Spec"])
+    await cluster.request("POST", "/cluster/wireguard/enable", {})
+    network = {"Name": "secure", "Driver": "overlay", "Options": {"encrypted": ""}}
+    await cluster.request("POST", "/networks/create", network)
+    previews = observe(cluster)
+    await previews.install(PREVIEW, DAY_S)
+    await asyncio.sleep(30)
+    before, volumes = get_store(cluster).view(), previews.list_volumes(PREVIEW)
+
+    await switch_off_cluster(cluster, None, 1, days=365)
+    await asyncio.sleep(90)
+
+    after = get_store(cluster).view()
+    [old], [new] = before.clusters, after.clusters
+    with pytest.raises(InvalidJoinToken):
+        verify_join_token(old.root.worker_token, new.root, cluster.world.now_ns())
+    assert verify_join_token(new.root.worker_token, new.root, cluster.world.now_ns()) == "worker"
+    assert new.network_key_clock == old.network_key_clock + 1
+    for node in after.nodes:
+        assert node.wireguard.public_key != before.nodes.require(node.id).wireguard.public_key
+        assert not node.wireguard.is_rotating
+    [signing_key] = before.signing_keys
+    assert after.signing_keys.require(signing_key.id).state == "active"
+    assert sorted(key.state for key in after.signing_keys) == ["active", "pending"]
+    assert previews.list_volumes(PREVIEW) == volumes
+    assert cluster.list_running(f"{PREVIEW}_app")
+    assert await list_problems(cluster) == []
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=1, spec=SLOW_RAFT)
+async def test_tasks_of_a_node_that_was_shut_down_first_are_not_orphaned(cluster):
+    spec = {
+        "Name": "agent",
+        "Mode": {"Global": {}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "a"}},
+    }
+    await cluster.request("POST", "/services/create", spec)
+    assert await wait_until(lambda: len(cluster.list_running("agent")) == 2, 30)
+    cluster["w1"].power_off()
+    await asyncio.sleep(60)
+
+    skip_year(cluster, [cluster["m1"]])
+    await asyncio.sleep(700)
+
+    assert [step for step in cluster.world.trace.steps if "tasks.orphaned" in str(step)] == []
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=2, spec=SLOW_RAFT)
+async def test_home_that_was_shut_down_with_its_cluster_may_be_the_last_to_return(cluster):
+    await cluster.update_node(cluster["m1"], Availability="drain")
+    gallery = Gallery(cluster, Oracle(cluster))
+    await gallery.deploy(TAKEOVER)
+    await gallery.wait_copied()
+    home = gallery.home
+    home.daemon.terminate(has_live_restore=False)
+    assert await wait_until(lambda: not home.daemon.process.is_alive, 90)
+
+    skip_year(cluster, [machine for machine in cluster.machines if machine is not home])
+    await asyncio.sleep(150)
+    home.power_on()
+
+    assert await wait_until(lambda: cluster.list_running(GALLERY), 90)
+    assert [machine for machine, _ in cluster.list_running(GALLERY)] == [home]

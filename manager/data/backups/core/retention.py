@@ -10,6 +10,8 @@ from zoneinfo import ZoneInfo
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.core.leader_time import MAX_SKEW_NS
 from manager.state.objects.backup import VolumeBackup
+from manager.state.objects.cluster import Downtime
+from manager.state.queries.downtimes import compute_running_ns
 from skep.api.labels.table.backups import Retention
 from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
@@ -24,13 +26,17 @@ _PERIOD_FORMATS: Final = {
 
 
 def select_expired(
-    snapshots: Sequence[Snapshot], retention: Retention, zone: str
+    snapshots: Sequence[Snapshot],
+    retention: Retention,
+    zone: str,
+    downtimes: Sequence[Downtime] = (),
 ) -> list[Snapshot]:
     """Return the snapshots of one volume that no rule keeps.
 
     The rules count only periods that have a snapshot, and ages from the newest snapshot, so nothing
-    expires while backups fail. Snapshots with content, those with only names, and empty ones are
-    counted apart, so that the backups of a volume that has lost its data displace none before them.
+    expires while backups fail. Nor do snapshots age in the cluster's downtimes. Those with content,
+    those with only names, and empty ones are counted apart, so that the backups of a volume that
+    has lost its data displace none before them.
     """
     if retention.keeps_all:
         return []
@@ -39,12 +45,15 @@ def select_expired(
         [snapshot for snapshot in snapshots if not (snapshot.SizeBytes or snapshot.is_empty)],
         [snapshot for snapshot in snapshots if snapshot.is_empty],
     )
-    kept = {id_ for group in groups for id_ in _select_kept(group, retention, zone)}
+    kept = {id_ for group in groups for id_ in _select_kept(group, retention, zone, downtimes)}
     return [snapshot for snapshot in snapshots if snapshot.ID not in kept]
 
 
 def select_dispensable(
-    snapshots: Sequence[Snapshot], settings: BackupSettings, record: VolumeBackup | None
+    snapshots: Sequence[Snapshot],
+    settings: BackupSettings,
+    record: VolumeBackup | None,
+    downtimes: Sequence[Downtime],
 ) -> list[Snapshot]:
     """Return a volume's expired snapshots, but none that only a doubtful backup displaces."""
     trial = record.trial if record and settings.trial_schedule else None
@@ -57,7 +66,8 @@ def select_dispensable(
         [snapshot for snapshot in snapshots if times_ns[snapshot.ID] <= full_ns],
         [snapshot for snapshot in snapshots if times_ns[snapshot.ID] > full_ns],
     )
-    expired = (s for g in groups for s in select_expired(g, settings.retention, settings.zone))
+    retention, zone = settings.retention, settings.zone
+    expired = (s for group in groups for s in select_expired(group, retention, zone, downtimes))
     needed_ids = (full and full.snapshot_id, trial and trial.proven_id)
     return [snapshot for snapshot in expired if snapshot.ID not in needed_ids]
 
@@ -67,12 +77,16 @@ def is_in_future(snapshot: Snapshot, now_ns: int) -> bool:
     return from_api_time(snapshot.Time) > now_ns + MAX_SKEW_NS
 
 
-def _select_kept(snapshots: Sequence[Snapshot], retention: Retention, zone: str) -> set[str]:
+def _select_kept(
+    snapshots: Sequence[Snapshot], retention: Retention, zone: str, downtimes: Sequence[Downtime]
+) -> set[str]:
     newest_first = sorted(((from_api_time(s.Time), s.ID) for s in snapshots), reverse=True)
     kept = {id_ for _, id_ in newest_first[: max(retention.last, 1)]}
     if retention.within_ns and newest_first:
-        oldest_ns = newest_first[0][0] - retention.within_ns
-        kept |= {id_ for time_ns, id_ in newest_first if time_ns >= oldest_ns}
+        ages_ns = {
+            id_: compute_running_ns(downtimes, ns, newest_first[0][0]) for ns, id_ in newest_first
+        }
+        kept |= {id_ for id_, age_ns in ages_ns.items() if age_ns <= retention.within_ns}
     for rule, period_format in _PERIOD_FORMATS.items():
         count: int = getattr(retention, rule)
         newest_by_period: dict[str, str] = {}

@@ -20,6 +20,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_owners import is_left_behind, is_of_earlier_stack
+from manager.state.queries.downtimes import list_downtimes
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import Snapshot
@@ -45,7 +46,12 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
     for volume, settings in list_backup_settings(state).items():
         if settings.repository == secret and not is_set_back(state, *volume):
             record = find_backup_record(state, *volume)
-            select = partial(select_dispensable, settings=settings, record=record)
+            select = partial(
+                select_dispensable,
+                settings=settings,
+                record=record,
+                downtimes=list_downtimes(state),
+            )
             # The parts of an incomplete set age like the others, but displace no whole set.
             whole = [snapshot for snapshot in groups[volume] if not sets[snapshot.ID].missing]
             expired += [snapshot.ID for snapshot in select(whole)]

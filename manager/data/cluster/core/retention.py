@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from manager.data.backups.core.retention import is_in_future, select_expired
+from manager.state.objects.cluster import Downtime
 from skep.api.labels.table.backups import Retention
 from skep.api.types.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
 from skep.api.types.volume_steps import Snapshot
@@ -34,6 +35,7 @@ def list_expired_ids(
     last_good_id: str = "",
     *,
     now_ns: int,
+    downtimes: Sequence[Downtime] = (),
 ) -> list[str]:
     """Return the states that no rule keeps, and then the images that no kept state names.
 
@@ -49,7 +51,7 @@ def list_expired_ids(
         if state.IsComplete
     ]
     complete = [state for state in complete if not is_in_future(state, now_ns)]
-    expired_ids = {snapshot.ID for snapshot in select_expired(complete, retention, zone)}
+    expired_ids = {snapshot.ID for snapshot in select_expired(complete, retention, zone, downtimes)}
     expired_ids |= {state.ID for state in states[:-1] if not state.IsComplete}
     # The last backup does not have the latest date if the clock was set back.
     expired_ids -= {*[state.ID for state in states if state.IsComplete][-1:]}

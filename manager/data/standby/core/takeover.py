@@ -17,9 +17,10 @@ from manager.data.restores.core.standby import StandbyOffer, list_usable_copies
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.transaction import Transaction
-from manager.state.objects.node import node_volume_id
+from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.restore import RestoredVolume, StandbySource
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.downtimes import list_downtimes
 from manager.state.queries.node_status import is_up
 from manager.state.queries.volume_ids import (
     find_backup_record,
@@ -62,7 +63,7 @@ def explain_delay(state: State, plan: StandbyPlan, now_ns: int) -> str:
         )
     if home and home.spec.Availability == NodeAvailability.DRAIN:
         return f"{home.display_name} is drained, so its absence is planned"
-    if home and home.stop_announced_ns and now_ns - home.stop_announced_ns < RESTART_WAIT_NS:
+    if home and _may_be_restarting(state, home, now_ns):
         minutes = RESTART_WAIT_NS // MINUTE_NS
         return f"{home.display_name} has announced its stop, and has {minutes} minutes to return"
     restore = VolumeOperation(
@@ -71,6 +72,14 @@ def explain_delay(state: State, plan: StandbyPlan, now_ns: int) -> str:
     if other := find_conflict(state, restore):
         return f"it waits for the {other.title}"
     return _explain_failed_attempts(state, plan, now_ns)
+
+
+def _may_be_restarting(state: State, home: Node, now_ns: int) -> bool:
+    """Return whether a home's time to return lasts. It begins anew after the cluster was off."""
+    if not home.stop_announced_ns:
+        return False
+    since_ns = max([home.stop_announced_ns, *(off.end_ns for off in list_downtimes(state))])
+    return now_ns - since_ns < RESTART_WAIT_NS
 
 
 def _explain_failed_attempts(state: State, plan: StandbyPlan, now_ns: int) -> str:

@@ -16,7 +16,7 @@ from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate
 from skep.process.times import SECOND_NS
 
-_MANUAL = "see 'Dates are too early or too late' in the manual's reference/recovery.md"
+_MANUAL = "see 'The cluster was off for months' in the manual's reference/recovery.md"
 
 
 def describe_expiry(node: Node, now_ns: int) -> str:

@@ -96,6 +96,17 @@ async def test_certificate_and_key_are_replaced_before_they_expire(tmp_path):
     assert (tmp_path / "api-port.json").stat().st_mode & 0o777 == 0o600
 
 
+async def test_certificate_that_has_expired_while_the_node_was_off_is_replaced(tmp_path):
+    async with run_port(tmp_path) as (_, world):
+        await world.wait_for_state(ApiPortState.SERVING)
+        first = world.identity
+
+        world.clock.advance(365 * 86400)
+
+        await world.wait_for(lambda: world.identity.key != first.key, step_s=0)
+        assert world.identity.renew_at_s > world.clock.now_ns() / 1e9
+
+
 async def test_old_certificate_serves_until_the_leader_signs_a_new_one(tmp_path):
     async with run_port(tmp_path) as (port, world):
         await world.wait_for_state(ApiPortState.SERVING)

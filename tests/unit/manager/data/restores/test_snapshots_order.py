@@ -5,8 +5,9 @@ import pytest
 from manager.data.backups.core.records import record_failure
 from manager.data.backups.core.upkeep import list_expired_ids
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
+from manager.state.queries.downtimes import record_downtime
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.process.times import from_api_time
+from skep.process.times import DAY_NS, from_api_time
 from tests.unit.manager.data.restores.copies import choose, record
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
@@ -116,3 +117,13 @@ def test_last_backup_outlasts_a_prune_after_the_date_of_a_postdated_snapshot(wor
     back_up_out_of_order(world)
 
     assert list_expired_ids(world.view, "backups", world.nodes.snapshots) == [old.ID]
+
+
+def test_first_backup_after_a_year_off_expires_only_what_a_day_would(world):
+    world.run(app("db", volume("shop_pg"), labels={"skep.backup.keep": "30d"}))
+    oldest, *_ = (world.back_up("shop_pg", age_h=24 * days) for days in (400, 390, 366))
+    world.call(world.env.store.update(lambda tx: record_downtime(tx, 365 * DAY_NS)))
+
+    record(world, world.back_up("shop_pg", age_h=0))
+
+    assert list_expired_ids(world.view, "backups", world.nodes.snapshots) == [oldest.ID]

@@ -121,3 +121,15 @@ def test_reason_is_one_short_line():
 
 def test_repr_hides_keys():
     assert "PRIVATE" not in repr([ORDERED, ISSUED])
+
+
+def test_certificate_that_has_expired_while_the_cluster_was_off_is_ordered_at_once():
+    now = NOW + 365 * DAY
+    assert plan_next_step(ISSUED, SETTINGS, NOW)[0] is OrderStep.FETCH_RENEWAL_INFO
+
+    # For an expired certificate, the client returns its expiry without asking the CA.
+    informed = with_renewal_info(ISSUED, RenewalInfo(ISSUED.issued.not_after_ns), now)
+
+    step, due_ns = plan_next_step(informed, SETTINGS, NOW)
+    assert step is OrderStep.PLACE
+    assert due_ns <= now

@@ -1,9 +1,10 @@
 """Which snapshots of the cluster expire."""
 
 from manager.data.cluster.core.retention import list_expired_ids
+from manager.state.objects.cluster import Downtime
 from skep.api.labels.table.backups import Retention
 from skep.api.types.cluster_backups import ClusterSnapshot, SnapshotOrigin
-from skep.process.times import from_api_time
+from skep.process.times import DAY_NS, from_api_time
 
 NOW_NS = from_api_time("2026-01-05T00:00:00Z")
 
@@ -59,3 +60,11 @@ def test_state_that_was_made_last_stays_after_the_date_of_a_postdated_one():
     ]
 
     assert list_expired_ids(snapshots, Retention(last=1), "UTC", now_ns=NOW_NS) == ["old"]
+
+
+def test_states_do_not_age_while_the_cluster_is_off():
+    snapshots = [snapshot(1, "old"), snapshot(2, "before"), snapshot(5, "after")]
+    off = Downtime(start_ns=NOW_NS - 3 * DAY_NS, end_ns=NOW_NS)
+    retention = Retention(within_ns=DAY_NS // 2)
+
+    assert list_expired_ids(snapshots, retention, "UTC", now_ns=NOW_NS, downtimes=[off]) == ["old"]
