@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from tests.chaos.clones import boot_clone
+from tests.chaos.long_outage import switch_off_for_months
 from tests.integration.cluster.lan import kill_all, read_cmdline
 from tests.integration.cluster.shaping import LinkShape
 
@@ -231,6 +232,9 @@ FAULTS = {
     "power-cut": Fault(_cut_power, Harm.AT_THE_NODE, _ABSENT, 0, restarts=True, drops_writes=True),
     "all-power-cut": Fault(
         _cut_all_power, Harm.EVERYWHERE, "", 0, restarts=True, drops_writes=True
+    ),
+    "off-for-months": Fault(
+        switch_off_for_months, Harm.EVERYWHERE, "", 0, restarts=True, drops_writes=True
     ),
     "partition": Fault(_partition, Harm.AT_THE_NODE, _ABSENT),
     "one-way-partition": Fault(_cut_one_way, Harm.AT_THE_NODE, _ABSENT),

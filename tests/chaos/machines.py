@@ -5,18 +5,20 @@ import signal
 import threading
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
+from typing import ClassVar
 
 from tests.chaos.disks import Disk
 from tests.integration.application.machines import Machine
+from tests.support.faketime import build_faketime_command, write_offset
 
-FAKETIME = Path(__file__).parents[2] / "build/clients/faketime/env/lib/libfaketime.so"
 _REFILL_INTERVAL_S = 0.5
 
 
 @dataclass
 class FaultyMachine(Machine):
     """A machine with its data root on its own disk, and its daemon's wall clock in a file."""
+
+    skipped_s: ClassVar[int] = 0  # the months for which all machines were off
 
     def __post_init__(self):
         super().__post_init__()
@@ -25,22 +27,11 @@ class FaultyMachine(Machine):
 
     @property
     def daemon(self):
-        settings = {
-            "LD_PRELOAD": FAKETIME,
-            "FAKETIME_TIMESTAMP_FILE": self.root / "clock",
-            "FAKETIME_CACHE_DURATION": 1,
-            "FAKETIME_DONT_FAKE_MONOTONIC": 1,
-            # Otherwise timed waits return at once, and threads that wait for Python's lock spin.
-            "FAKETIME_FORCE_MONOTONIC_FIX": 0,
-            "FAKETIME_DISABLE_SHM": 1,
-            "NO_FAKE_STAT": 1,
-        }
-        return ["env", *(f"{name}={value}" for name, value in settings.items()), *super().daemon]
+        return [*build_faketime_command(self.root / "clock"), *super().daemon]
 
     def set_clock(self, offset_s):
-        """Set the wall clock of the daemon and the manager, relative to the true time."""
-        (self.root / "clock.new").write_text(f"{offset_s:+d}\n")
-        (self.root / "clock.new").replace(self.root / "clock")
+        """Set the wall clock of the daemon and the manager, relative to the cluster's true time."""
+        write_offset(self.root / "clock", self.skipped_s + offset_s)
 
     @contextmanager
     def full_disk(self):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.machines import FAKETIME, FaultyMachine
+from tests.chaos.machines import FaultyMachine
 from tests.chaos.networks import NETWORKS
 from tests.chaos.operations import Operator
 from tests.chaos.rounds import Round
@@ -20,6 +20,7 @@ from tests.integration.application.customer import describe_photo
 from tests.integration.application.deployment import prepare_deployment
 from tests.integration.cluster.cleartext import capture_cleartext
 from tests.manual.conftest import needs_hosts
+from tests.support.faketime import FAKETIME
 from tests.support.s3_server import run_s3
 
 MINUTES = float(os.environ.get("SKEP_CHAOS_MINUTES", "0"))

@@ -19,6 +19,8 @@ from skep.api.previews import PREVIEW_LABEL, read_preview_id
 from skep.api.types.volume_steps import (
     STEP_PATH,
     BackUpVolume,
+    CheckRepository,
+    ForgetSnapshots,
     ListSnapshots,
     RunSwitchover,
     StepDone,
@@ -65,7 +67,11 @@ class DataNode:
         self.list_started = machine.engine.list_running
         self.steps = Steps(self, machine.storage)
         self._machine = machine
-        handlers = self.steps.list_handlers() | {RunSwitchover: self._switch_over}
+        handlers = self.steps.list_handlers() | {
+            RunSwitchover: self._switch_over,
+            ForgetSnapshots: self._forget,
+            CheckRepository: lambda *_: asyncio.sleep(1, StepDone()),
+        }
         self.runner = StepRunner(None, {k: partial(self._take, h) for k, h in handlers.items()})
 
     @property
@@ -100,6 +106,11 @@ class DataNode:
                     async for event in events:
                         await stream.write(msgspec.json.encode(event) + b"\n")
                 stream.write_eof()
+
+    async def _forget(self, _env, step: ForgetSnapshots, _progress) -> StepDone:
+        for id_ in step.IDs:
+            self._machine.storage.snapshots.pop(id_, None)
+        return StepDone()
 
     async def _switch_over(self, _env, step: RunSwitchover, _progress) -> StepDone:
         """Run `true`, `false`, or a `switchover` that may be `slow`, or end with `; false`."""

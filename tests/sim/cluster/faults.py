@@ -9,6 +9,7 @@ from functools import partial
 from tests.sim.cluster.clones import clone
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.disk import DiskState
+from tests.sim.cluster.long_outages import switch_off_cluster, switch_off_machine
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.world import wait_until
 
@@ -158,6 +159,8 @@ SHORT_FAULTS: dict[str, Fault] = {
 FAULTS: dict[str, Fault] = SHORT_FAULTS | {
     "power cut": cut_power,
     "power cut of all": cut_all_power,
+    "off for months": switch_off_machine,
+    "all off for months": switch_off_cluster,
     "isolate": isolate,
     "one-way cut": cut_one_way,
     "delay": delay_packets,

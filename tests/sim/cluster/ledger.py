@@ -33,6 +33,7 @@ _SERVICE = {
     "Labels": {
         NAMESPACE_LABEL: "books",
         "skep.backup.repository": "backups",
+        "skep.backup.keep": "all",  # the operator counts them, also across months
         "skep.backup.stop": "true",
         "skep.backup.trial": "off",
     },
