@@ -203,13 +203,12 @@ class SwarmNode:
         ).run(managers, former)
 
     async def check_before_unlock(self, unlock_key: str) -> None:
-        """Keep a clone's manager locked. Errors: CloneRefused, MachineUndecided."""
+        """Keep a clone's manager locked. Errors: CloneRefused."""
         if not self._needs_machine_check:
             return
         with suppress(InvalidUnlockKey):  # the manager refuses a wrong key
             await self._env.certificates.unlock(unlock_key)
-        await self.check_machine(MachineState.MACHINE_STATE_STARTING)
-        self._needs_machine_check = False
+        await self._wait_for_machine_check()
 
     async def prepare_shutdown(self) -> None:
         """Let the features prepare the stop of the containers; do nothing without a session."""
@@ -497,6 +496,9 @@ class SwarmNode:
                 if self.status.is_manager:
                     await self.check_machine(MachineState.MACHINE_STATE_STARTING)
                 self._needs_machine_check = False
+            except CloneRefused as error:
+                self._on_session_lost(error)  # this ends the node, whichever task has asked
+                raise
             except MachineUndecided as error:
                 self._session_error = error.message
                 await self._env.clock.sleep(_EVENTS_RETRY_S)

@@ -348,3 +348,17 @@ LOST_MEMBERSHIP: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+REFUSED_CLONES: Final = BehaviorChange(
+    "a second machine with a node's identity",
+    "takes the node's session in turns, and runs all its tasks again",
+    "is refused, and runs nothing",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
+KEPT_NEWER_COPIES: Final = _gated(
+    "the standby copy and the backups of a home whose disk has gone back in time",
+    "are overwritten, and expire",
+    "stay until the older data is accepted or replaced",
+    affects=no_object,
+)

@@ -17,7 +17,15 @@ _TIMEOUT_S = 90
 
 @contextmanager
 def run_clone(original: Host, at_rest: AbstractContextManager[object]) -> Iterator[Host]:
-    """Yield a new host on the original's LAN, once it is refused as a clone.
+    """Like `boot_copy`, and wait until the new host is refused."""
+    with boot_copy(original, at_rest) as clone:
+        wait_until(lambda: "is a clone" in clone.info()["Error"], "the refusal", _TIMEOUT_S)
+        yield clone
+
+
+@contextmanager
+def boot_copy(original: Host, at_rest: AbstractContextManager[object]) -> Iterator[Host]:
+    """Yield a new host on the original's LAN, whose daemon runs on a copy of its data root.
 
     at_rest:  keeps the original from writing during the second, short pass of the copy.
     """
@@ -33,7 +41,6 @@ def run_clone(original: Host, at_rest: AbstractContextManager[object]) -> Iterat
         with at_rest:
             run(*copy)
         clone.start()
-        wait_until(lambda: "is a clone" in clone.info()["Error"], "the refusal", _TIMEOUT_S)
         yield clone
 
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.integration.cluster.clones import list_container_starts, run_clone
+from tests.integration.cluster.clones import boot_copy, list_container_starts, run_clone
 from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import init_swarm, join, join_token, wait_until_settled
@@ -15,6 +15,7 @@ from tests.integration.cluster.test_addresses import (
     wait_for_page,
     wait_for_problems,
 )
+from tests.integration.cluster.test_recovery import parse_unlock_key, unlock
 from tests.support.waiting import wait_until
 
 
@@ -35,7 +36,7 @@ def test_clone_runs_nothing_and_joins_as_a_new_node(start_hosts, role, has_wireg
     wait_until_settled(hosts, 2 if role == "manager" else 1)
     if has_wireguard:
         manager.skep("wireguard", "enable")
-    load_busybox([original])
+    load_busybox(hosts)
     flags = "--label=skep.stateful=true", "--mount=src=rows,dst=/data", "-p", "8080:80"
     create_service(manager, "db", "--constraint=node.hostname==host1", *flags, *LARGE_SERVER)
     wait_for_tasks(manager, "db", 1)
@@ -69,3 +70,20 @@ def test_clone_runs_nothing_and_joins_as_a_new_node(start_hosts, role, has_wireg
         wait_for_page(host_netns(clone), clone.address, 8080)
         assert original.docker("ps", "-q").stdout.strip() == container
         assert (clone.root / "data/engine-id").read_text() != engine_id
+
+        manager.docker("service", "update", "-d", "--constraint-rm=node.hostname==host1", "db")
+        manager.skep("volume", "restore", "rows", "--from-copy", copy, "--replace")
+        assert (clone.root / "data/volumes/rows/_data/rows").read_text() == "row\n"
+
+
+def test_locked_manager_of_a_clone_stays_locked(start_hosts):
+    (original,) = start_hosts(1)
+    key = parse_unlock_key(init_swarm(original, "--autolock"))
+
+    with boot_copy(original, frozen(original)) as clone:
+        assert "invalid" in unlock(clone, "SWMKEY-1-" + "A" * 43)
+        assert "this machine is a clone" in unlock(clone, key)
+
+        wait_until(lambda: "is a clone" in clone.info()["Error"], "the refusal")
+        assert clone.manager_pid() is None
+        wait_for_problems(original, "node-cloned")

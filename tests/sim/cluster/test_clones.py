@@ -1,6 +1,7 @@
 """Copies of a machine's disk that boot beside it, and machines that only change their address."""
 
 import asyncio
+import shutil
 
 import pytest
 
@@ -11,9 +12,9 @@ from skep.api.types.tasks import TaskState
 from tests.sim.cluster.clones import CloneMachine, boot_clone, list_findings
 from tests.sim.cluster.cluster import run_in
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
-from tests.sim.cluster.faults import FAULTS
+from tests.sim.cluster.faults import FAULTS, cut_links
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.test_managers import list_followers, read_term
+from tests.sim.cluster.test_managers import list_followers, read_term, write_config
 from tests.sim.cluster.world import wait_until
 
 SLOW_RAFT = {"Raft": {"ElectionTick": 25, "HeartbeatTick": 5}}
@@ -267,3 +268,36 @@ async def test_machines_that_swap_their_addresses_in_a_power_cut_of_all_return(c
         ("ready", other.address),
         ("ready", one.address),
     ]
+
+
+@simulated(managers=1, workers=1)
+async def test_clone_with_the_memory_of_its_original_stops_its_tasks(cluster):
+    machine = cluster["w1"]
+    containers = await run_service(cluster, machine)
+    clone = CloneMachine(cluster, DiskSnapshot(machine), is_forbidden=False)
+    shutil.copy(machine.exec_root / "boot", clone.exec_root)
+    for container in clone.engine.containers.values():
+        container.is_running = True
+
+    clone.power_on()
+
+    assert await wait_until(lambda: clone.refusal, 10)
+    assert (machine.engine.list_running(), clone.engine.list_running()) == (containers, [])
+
+
+@pytest.mark.slow
+@simulated(spec=SLOW_RAFT)
+async def test_manager_of_a_clone_that_booted_without_a_network_takes_over_no_address(cluster):
+    leader, machine = cluster.leader, list_followers(cluster)[0]
+    before, term = await read_node(cluster, machine.name), read_term(leader)
+    clone = boot_clone(cluster, machine, is_forbidden=False)
+    log = clone.log_files.log
+    entries = list(log.entries)
+    await cut_links(cluster, [(clone, other) for other in cluster.machines], 15)
+    assert clone.manager.is_serving
+
+    await write_config(cluster, "later", leader)
+    assert await wait_until(lambda: clone.refusal, 30)
+
+    assert (log.entries, clone.manager.is_serving) == (entries, False)
+    assert (await read_node(cluster, machine.name), read_term(leader)) == (before, term)

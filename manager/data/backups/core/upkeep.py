@@ -14,7 +14,7 @@ from manager.data.backups.core.schedule import count_failure
 from manager.data.core.snapshot_sets import map_sets
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
-from manager.orchestrator.claims.core.setbacks import is_set_back
+from manager.orchestrator.claims.core.setbacks import keeps_newer_copies
 from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
@@ -44,7 +44,7 @@ def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -
             groups[snapshot.Volume, snapshot.Owner].append(snapshot)
     sets, expired = map_sets(snapshots), list[str]()
     for volume, settings in list_backup_settings(state).items():
-        if settings.repository == secret and not is_set_back(state, *volume):
+        if settings.repository == secret and not keeps_newer_copies(state, *volume):
             record = find_backup_record(state, *volume)
             select = partial(
                 select_dispensable,

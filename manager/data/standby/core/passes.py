@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from manager.data.core.standby_plans import STORE_INTERVAL_NS, StandbyPlan
 from manager.orchestrator.claims.core.consumers import State
-from manager.orchestrator.claims.core.setbacks import is_set_back
+from manager.orchestrator.claims.core.setbacks import keeps_newer_copies
 from manager.state.core.transaction import Transaction
 from manager.state.objects.standby_copy import CopiedVolume, StandbyCopy
 from manager.state.objects.volume_operation import VolumeOperation
@@ -41,7 +41,7 @@ def _explain_unfit_source(state: State, volume: CopiedVolume, home_id: str) -> s
     claims = list_volume_claims(state, volume.name, volume.owner)
     if all(claim.node_id != home_id or claim.has_unready_copy for claim in claims):
         return f"{volume.name} has another home, or a data copy that is not ready"
-    if is_set_back(state, volume.name, volume.owner):
+    if keeps_newer_copies(state, volume.name, volume.owner):
         return f"the home of {volume.name} went back in time, so this copy may be newer"
     return ""
 

@@ -9,7 +9,7 @@ from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
 from manager.data.status.core.problems import get_subject
 from manager.orchestrator.claims.core.member_data import find_claim_member
 from manager.orchestrator.claims.core.placement import get_hostname
-from manager.orchestrator.claims.core.setbacks import list_set_back_sources
+from manager.orchestrator.claims.core.setbacks import keeps_newer_copies, list_set_back_sources
 from manager.state.core.query import View
 from manager.state.objects.claim import Claim, Setback
 from manager.state.queries.node_facts import get_node_ref
@@ -51,7 +51,7 @@ def _iter_choices(view: View, claim: Claim, setback: Setback, source: str) -> It
         command = f"skep volume restore {source} --snapshot {snapshot_id[:SHORT_ID_LENGTH]}"
         yield f"`{command} --replace` restores a newer backup"
     copies = list_standby_copies(view.unfiltered, source, claim.owner)
-    if copies and copies[0][0].time_ns:
+    if copies and copies[0][0].time_ns and keeps_newer_copies(view, source, claim.owner):
         yield (
             "its standby copy is kept as it was: to use it, switch the machine off, and run "
             f"`skep node recover {ref}`"

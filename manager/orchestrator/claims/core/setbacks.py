@@ -16,8 +16,10 @@ from manager.orchestrator.claims.core.member_data import has_joined, list_member
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, Setback
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.replication import GroupMember, list_members
 from manager.state.queries.volume_ids import find_backup_record, list_volume_claims
+from skep.api.behavior_changes.v0_6 import KEPT_NEWER_COPIES
 
 
 def list_set_back_sources(claim: Claim) -> list[str]:
@@ -30,8 +32,10 @@ def list_set_back_sources(claim: Claim) -> list[str]:
     return [source for source in claim.volumes if source not in restored]
 
 
-def is_set_back(state: State, volume: str, owner: str) -> bool:
-    """Return whether a volume's copies and backups may be newer than its home's data."""
+def keeps_newer_copies(state: State, volume: str, owner: str) -> bool:
+    """Return whether a volume's standby copy and backups must stay, since they may be newer."""
+    if is_change_disabled(state, KEPT_NEWER_COPIES):
+        return False
     claims = list_volume_claims(state, volume, owner)
     return any(volume in list_set_back_sources(claim) for claim in claims)
 

@@ -120,7 +120,8 @@ ADOPT = Command(
 )
 SET_HOME = Command(
     description="Bind volumes or slots to another node. No data is copied: their tasks start only "
-    "once the volumes exist on that node. `skep volume move` also copies the data.",
+    "once the volumes exist on that node. `skep volume move` also copies the data. Naming the "
+    "present node accepts data that has gone back in time.",
     examples=("skep volume set-home db.1 node3",),
     add_arguments=_add_move_arguments,
     run=_move,

@@ -3,7 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from skep.api.types.swarm import PeerNode
+from skep.api.swarm_errors import CloneRefused
+from skep.api.types.swarm import PeerNode, SwarmInfo
 from skep.client.machines.core.facts import Port
 from skep.client.machines.core.record import Record
 from skep.client.machines.setup.core.checks import find_problems, find_warnings
@@ -87,3 +88,13 @@ def test_removed_machine_is_advised_a_command_that_needs_no_docker_there(name, a
 
     assert f"run `skep node rm {argument}` on this computer" in problem
     assert "docker -H" not in problem
+
+
+@pytest.mark.parametrize(("hostname", "count"), [("node3", 0), ("node2", 1)])
+def test_refused_clone_needs_only_a_name_of_its_own(hostname, count):
+    swarm = SwarmInfo(LocalNodeState="error", Error=CloneRefused("node2", "10.0.0.2").message)
+    facts = {"hostname": hostname, "has_swarm_state": True, "is_daemon_running": True}
+
+    problems = find_problems(make_cluster(make_node(2)), [make_host(3, facts, swarm=swarm)])
+
+    assert [problem.endswith("set-hostname NAME`") for problem in problems] == [True] * count
