@@ -10,7 +10,7 @@ from skep.pki.certificates import Identity
 
 
 class CallerCertificate(Struct, frozen=True, gc=False):
-    """The client's key, and whether its certificate has expired, so that it may only renew it."""
+    """The client's key, and whether its certificate has expired."""
 
     key_digest: str
     is_expired: bool

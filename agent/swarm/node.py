@@ -489,9 +489,7 @@ class SwarmNode:
         Errors:  CloneRefused.
         """
         certificates = self._env.certificates
-        while (
-            self._needs_machine_check and certificates.credentials and not certificates.is_expired
-        ):
+        while self._needs_machine_check and certificates.credentials:
             try:
                 if self.status.is_manager:
                     await self.check_machine(MachineState.MACHINE_STATE_STARTING)
@@ -644,7 +642,7 @@ class SwarmNode:
             )
 
     async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
-        await self._wait_for_machine_check()  # if the key was locked or expired at the start
+        await self._wait_for_machine_check()  # if the key was locked at the start
         description = await self._features.describe(await self._env.describe())
         tls_info = self._env.certificates.tls_info()
         return msgspec.structs.replace(

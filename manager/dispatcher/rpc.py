@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from manager.allocator.core.host_networks import normalize_host_networks
-from manager.caller import Caller
+from manager.caller import Caller, current_certificate
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.assignments_wire import change_to_wire, status_from_wire
 from manager.dispatcher.core.assign import AssignmentChange
@@ -109,8 +109,10 @@ async def check_machine(
         await sessions.machines.check(node_id, registration)
     elif request.state == MachineState.MACHINE_STATE_LEAVING:
         await sessions.machines.forget_clone(node_id, registration)
-    elif node_id == env.node_id and await sessions.machines.settle(
-        node_id, registration, request.machine.manager_address
+    elif (
+        node_id == env.node_id
+        and not current_certificate.get().is_expired
+        and await sessions.machines.settle(node_id, registration, request.machine.manager_address)
     ):
         sessions.end_session(node_id)
     return CheckMachineResponse(is_final=True)

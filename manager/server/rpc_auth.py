@@ -4,7 +4,8 @@ The interceptor sees every call. The client certificate identifies the caller; t
 `protos/calls.py` lists the permitted roles. Unlisted methods are denied.
 
 The handshake ignores dates, so they are checked here. An expired certificate may only ask for its
-renewal. One that is not valid yet is accepted: this machine's clock may be the wrong one.
+renewal, and whether its machine is a clone. One that is not valid yet is accepted: this machine's
+clock may be the wrong one.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import structlog
 from manager.caller import CallerCertificate, current_caller, current_certificate
 from manager.raft.transport.interface import NodeRemoved
 from protos.call import Callers, NotAllowed
-from protos.calls import METHODS
+from protos.calls import CHECK_MACHINE, METHODS
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.errors import BadCertificate, CertificateExpired
 from skep.pki.ssl_context import get_peer_chain, get_verified_chain
@@ -27,7 +28,7 @@ from skep.transport.server import ServerCall, ServerConnection
 
 log = structlog.get_logger(__name__)
 
-_RENEWAL_METHOD = "/skep.v1.CA/IssueNodeCertificate"
+_METHODS_AFTER_EXPIRY = frozenset({"/skep.v1.CA/IssueNodeCertificate", CHECK_MACHINE.path})
 _ROLES = {
     Callers.MANAGERS: frozenset({CertificateRole.MANAGER}),
     Callers.NODES: frozenset({CertificateRole.MANAGER, CertificateRole.WORKER}),
@@ -76,7 +77,7 @@ class AuthInterceptor:
         """
         peer, method = self._verify_certificate(call.connection), call.path
         identity, is_expired = self._identify(peer), peer.is_expired(self._now())
-        if is_expired and method != _RENEWAL_METHOD:
+        if is_expired and method not in _METHODS_AFTER_EXPIRY:
             raise CertificateExpired(peer.expires)
         if identity.role not in self._methods.get(method, ()):
             log.warning("rpc.refused", method=method, node_id=identity.node_id, role=identity.role)

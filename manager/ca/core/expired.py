@@ -1,7 +1,7 @@
 """Decide whether a node may renew an expired certificate (decision 0158).
 
-Such a certificate may call nothing else. Without a join token, it must have the node's present key,
-and the cluster must not have run without the node for longer than a certificate lasts.
+Without a join token, the certificate must have the node's present key, and the cluster must not
+have run without the node for longer than a certificate lasts.
 """
 
 from __future__ import annotations

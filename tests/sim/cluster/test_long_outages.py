@@ -16,8 +16,10 @@ from skep.pki.errors import RenewalNeedsToken
 from skep.process.times import DAY_NS
 from skep.transport.channel import Stub
 from tests.sim.cluster.clocks import DAY_S, SLOW_RAFT, create_cron_job, get_store, has_offset
+from tests.sim.cluster.clones import CloneMachine
 from tests.sim.cluster.cluster import run_in
 from tests.sim.cluster.convergence import wait_converged
+from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.gallery import GALLERY, TAKEOVER, Gallery
 from tests.sim.cluster.harness import install_shop, simulated
 from tests.sim.cluster.long_outages import join_again, run_for_days, switch_off_cluster
@@ -231,6 +233,36 @@ async def test_certificate_that_another_machine_has_received_does_not_lock_the_n
     await wait_until_ready(cluster, worker)
 
     skip_year(cluster, cluster.machines)
+
+    await wait_until_ready(cluster, worker)
+
+
+@pytest.mark.slow
+@simulated(managers=3, spec=SLOW_RAFT)
+async def test_old_copy_of_a_managers_disk_starts_no_manager(cluster):
+    snapshot = DiskSnapshot(cluster["m2"])
+    await run_for_days(cluster, 100)
+
+    clone = CloneMachine(cluster, snapshot)
+    clone.power_on()
+
+    assert await wait_until(lambda: clone.refusal, 60)
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=1, spec=SLOW_RAFT)
+async def test_clone_that_renews_beside_its_original_does_not_lock_it_out(cluster):
+    manager, worker = cluster.machines
+    clone = CloneMachine(cluster, DiskSnapshot(worker))
+    clone.power_on()
+    assert await wait_until(lambda: clone.node and clone.node.certificates.credentials, 10, 0.01)
+    certificates = clone.node.certificates
+    certificates.request_renewal()
+    assert await wait_until(lambda: certificates.credentials.chain != get_chain(worker), 10)
+    assert await wait_until(lambda: clone.refusal, 60)
+    clone.power_off()
+
+    skip_year(cluster, [manager, worker])
 
     await wait_until_ready(cluster, worker)
 
