@@ -11,6 +11,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import ImageCheck, Service
+from manager.state.queries import images
 from manager.state.queries.revisions import MAX_REVISIONS
 from skep.api.references import InvalidReference, Reference, parse_normalized
 from skep.api.types.nodes import NodeDescription
@@ -29,8 +30,7 @@ def get_policy(view: View | Transaction) -> TrustPolicy | None:
 
 def get_image(spec: ServiceSpec) -> str:
     """Return a spec's image; "" if it has none."""
-    container = spec.TaskTemplate.ContainerSpec
-    return "" if container is None else container.Image
+    return images.get_image(spec.TaskTemplate)
 
 
 def parse_image(spec: ServiceSpec) -> Reference | None:
