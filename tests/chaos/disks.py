@@ -62,13 +62,20 @@ class Disk:
         finally:
             os.close(descriptor)
 
-    def remount(self):
-        """Mount a failed disk again, which replays its journal."""
+    def take_snapshot(self):
+        """Return a copy of the image, as a hypervisor takes it."""
+        snapshot = self._image.with_suffix(".snapshot")
+        with self.hung():
+            run("cp", "--sparse=always", str(self._image), str(snapshot))
+        return snapshot
+
+    def remount(self, snapshot=None):
+        """Mount a failed disk again, which replays its journal; or mount a snapshot instead."""
         run("umount", "--lazy", str(self._folder))
         self._folder.rmdir()  # this detaches the mount in the other machines' namespaces too
         # The old loop device may linger, and a mount of the same file would reuse it.
         copy = self._image.with_suffix(".new")
-        run("cp", "--sparse=always", str(self._image), str(copy))
+        run("cp", "--sparse=always", str(snapshot or self._image), str(copy))
         self._image.unlink()  # ext4 would flush a file that replaces another
         copy.rename(self._image)
         self._mount()

@@ -9,6 +9,7 @@ from enum import Enum, auto
 
 from tests.chaos.clones import boot_clone
 from tests.chaos.long_outage import switch_off_for_months
+from tests.chaos.old_disks import set_disk_back
 from tests.integration.cluster.lan import kill_all, read_cmdline
 from tests.integration.cluster.shaping import LinkShape
 
@@ -38,6 +39,7 @@ class Fault:
     hits_leader:    whether it always happens to the leader.
     stops_writes:   within 15 s, the finding must appear, and another manager must lead.
     drops_writes:   whether it loses the writes that were not synced.
+    sets_back:      whether it also loses the synced writes of its own duration.
     """
 
     cause: Callable
@@ -50,6 +52,7 @@ class Fault:
     hits_leader: bool = False
     stops_writes: bool = False
     drops_writes: bool = False
+    sets_back: bool = False
 
 
 _ABSENT = "down|unreachable|disconnected|no session"
@@ -251,6 +254,9 @@ FAULTS = {
     "disk-hung": Fault(_hang_disk, Harm.AT_THE_NODE, "disk", stops_writes=True),
     "disk-dead": Fault(
         _kill_disk, Harm.AT_THE_NODE, "disk", 0, restarts=True, stops_writes=True, drops_writes=True
+    ),
+    "old-disk": Fault(
+        set_disk_back, Harm.AT_THE_NODE, "", 0, restarts=True, drops_writes=True, sets_back=True
     ),
     "clock-jump": Fault(_jump_clock, Harm.NONE, "clock", FOREVER),
 }

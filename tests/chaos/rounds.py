@@ -6,9 +6,11 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
+from contextlib import nullcontext
 
 from skep.api.errors import SkepError
 from tests.chaos.faults import Harm
+from tests.chaos.old_disks import UNRECOVERABLE_OPERATIONS, accept_older_data, excuse_lost_orders
 from tests.chaos.traffic import Route
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.swarm import leader_of, wait_until_settled
@@ -28,6 +30,8 @@ class Round:
 
     def __init__(self, operator, traffic, chance, operation, fault_name, fault):
         self.violations = []
+        if fault.sets_back and operation in UNRECOVERABLE_OPERATIONS:
+            operation = "rest"
         self._operator, self._traffic, self._chance = operator, traffic, chance
         self._shop, self._operation, self._fault = operator.shop, operation, fault
         machines, managers = self._shop.machines, self._shop.managers
@@ -66,13 +70,18 @@ class Round:
         next(steps)
         time.sleep(self._chance.uniform(0, 3))
         has_spare = self._has_spare_replica()
+        excuse = nullcontext()
+        if self._fault.sets_back:
+            excuse = excuse_lost_orders(self._shop, self._traffic.orders, self._victim)
         self._began_s = time.monotonic()
-        with self._fault.cause(self._victim, self._others, self._chance):
+        with excuse, self._fault.cause(self._victim, self._others, self._chance):
             self._watch_fault()
             lasted_s = time.monotonic() - self._began_s
         if lasted_s > self._duration_s + 2:
             print(f"    the fault lasted {lasted_s:.1f} s: a boot or status was slow", flush=True)
         self._wait_for("the nodes", self._list_absent_nodes)
+        if self._fault.sets_back:
+            accept_older_data(self._shop, self._victim)
         next(steps, None)
         self._wait_for("the application", self._list_wrong_answers)
         self._wait_for("the catalog", self._operator.list_differences)

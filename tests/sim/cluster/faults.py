@@ -11,6 +11,7 @@ from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.long_outages import switch_off_cluster, switch_off_machine
 from tests.sim.cluster.machine import Machine
+from tests.sim.cluster.old_disks import set_disk_back
 from tests.sim.cluster.world import wait_until
 
 Fault = Callable[[Cluster, Machine, float], Awaitable[None]]
@@ -168,6 +169,7 @@ FAULTS: dict[str, Fault] = SHORT_FAULTS | {
     "full disk": partial(break_disk, DiskState.FULL),
     "dead disk": partial(break_disk, DiskState.DEAD),
     "hung disk": partial(break_disk, DiskState.HUNG),
+    "old disk": set_disk_back,
     "clock jump": jump_clock,
     "crash container": crash_container,
     "clone": clone,

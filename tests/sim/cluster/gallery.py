@@ -34,6 +34,8 @@ class Gallery:
         self._oracle = oracle
         self._upload_count = 0
         self._copied: list[int] = []
+        self._undone: set[int] = set()  # the uploads that an old disk has lost
+        cluster.world.on_lost_writes |= dict.fromkeys((PHOTOS, PREVIEWS), self._on_lost_writes)
         oracle.on_start[GALLERY] = self._on_start
         self._upload()
 
@@ -119,7 +121,7 @@ class Gallery:
             with suppress(ApiError):
                 problems = (await self._cluster.read_overview()).Problems
                 reports = " ".join(p.Message for p in problems if not p.IsUnknown)
-            missing = {*range(1, self._upload_count + 1)} - {*self.photos}
+            missing = {*range(1, self._upload_count + 1)} - {*self.photos} - self._undone
             for machine in self._cluster.machines:
                 for name, files in machine.engine.volumes.items():
                     if files.copy_of == PHOTOS and name in reports:
@@ -143,8 +145,11 @@ class Gallery:
         """Permit a start on older data, which the operator is about to restore."""
         self._copied = []
 
+    def _on_lost_writes(self, former: list[int], remaining: list[int]) -> None:
+        self._undone |= {*former} - {*remaining}
+
     def _on_start(self, machine: Machine, container: Container) -> None:
         self.home = machine
         for name in (PHOTOS, PREVIEWS):
-            if missing := {*self._copied} - {*machine.engine.volumes[name].writes}:
+            if missing := {*self._copied} - {*machine.engine.volumes[name].writes} - self._undone:
                 self._oracle.report(Rule.UPLOADS_STAY, f"{container} lacks {missing} in {name}")

@@ -70,6 +70,8 @@ class Ledger:
         self._acknowledged_count = 0
         self._may_switch_to: Callable[[list[int]], bool] = lambda _: False
         self._home = self._last_started_on = cluster.machines[0]
+        self._undone: list[tuple[list[int], int]] = []  # former data, and how much of it stayed
+        cluster.world.on_lost_writes |= dict.fromkeys((ROWS, LOG), self._on_lost_writes)
         oracle.on_start[LEDGER] = self._on_start
         oracle.permitted_writers[ROWS] = Counter([LEDGER])
 
@@ -265,6 +267,11 @@ class Ledger:
     def _list_snapshot_ids(self) -> list[str]:
         return [id_ for id_, (snapshot, _) in self._snapshots.items() if snapshot.Volume == LOG]
 
+    def _on_lost_writes(self, former: list[int], remaining: list[int]) -> None:
+        if former == self.data:
+            self._undone.append((former, len(remaining)))
+            self.data = remaining
+
     def _on_start(self, machine: Machine, container: Container) -> None:
         self._last_started_on = machine
         rows, log = (machine.engine.volumes[name].writes for name in (ROWS, LOG))
@@ -273,7 +280,9 @@ class Ledger:
         if _DAMAGE in rows:
             self._cluster.world.kernel.call_later(0.5, machine.engine.end, container, 1)
             return
-        if rows != self.data and not self._may_switch_to(rows):
+        # A backup or a move may have taken the rows that an old disk has lost.
+        is_undone = any(len(rows) > n and _continues(data, rows) for data, n in self._undone)
+        if rows != self.data and not self._may_switch_to(rows) and not is_undone:
             details = f"{container} starts on {rows} after {self.data}; chosen was {self._chosen}"
             self._oracle.report(Rule.CHOSEN_DATA, details)
         rows.append(next(self._numbers))

@@ -63,6 +63,7 @@ class Rule(StrEnum):
     PROCESSES_STAY = "a daemon or a manager fails only with its disk"
     DISK_IS_NAMED = "within 15 s, a node with a dead or hung disk is named, and gets no tasks"
     LEADER_WRITES = "within 15 s, a leader with a dead or hung disk is replaced"
+    OLD_DISK_CATCHES_UP = "a machine that boots from a snapshot catches up without help"
     SLOW_DISK_WORKS = "a slow disk causes no election and no error, and its node stays ready"
     CONVERGES = "the cluster converges once the faults have ended"
 

@@ -8,6 +8,7 @@ from manager.raft.core.stalls import STALL_S
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.old_disks import set_disk_back
 from tests.sim.cluster.test_managers import list_configs, list_followers, read_term, write_config
 from tests.sim.cluster.world import wait_until
 from tests.stateful.data.steps import Files
@@ -248,3 +249,39 @@ async def test_error_in_the_raft_core_restarts_the_manager(cluster, monkeypatch)
 
     assert failures == ["division by zero"]
     await wait_for_configs(cluster, follower, await write_configs(cluster))
+
+
+@pytest.mark.slow
+@simulated(managers=1, workers=1)
+async def test_worker_keeps_the_data_of_a_service_that_the_only_manager_has_forgotten(cluster):
+    manager, worker = cluster.machines
+    await asyncio.sleep(1)
+    snapshot = DiskSnapshot(manager)
+    mounts = [{"Type": "volume", "Source": "rows", "Target": "/data"}]
+    template = {
+        "ContainerSpec": {"Image": "db:1", "Mounts": mounts},
+        "Placement": {"Constraints": ["node.role==worker"]},
+    }
+    await cluster.request("POST", "/services/create", {"Name": "db", "TaskTemplate": template})
+    assert await wait_until(worker.engine.list_running, 20)
+    worker.engine.volumes["rows"].writes.append(1)
+
+    snapshot.boot(manager)
+
+    assert await wait_until(lambda: not worker.engine.containers, 60)
+    await asyncio.sleep(600)
+    assert worker.engine.volumes["rows"].writes == [1]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
+@simulated()
+async def test_fault_sets_a_manager_back_and_ends_once_it_has_caught_up(cluster, is_leader):
+    machine = cluster.leader if is_leader else list_followers(cluster)[0]
+    fault = asyncio.create_task(set_disk_back(cluster, machine, 10))
+    names = await write_configs(cluster)
+
+    await fault
+
+    assert any(step.event == "sets the disk back" for step in cluster.world.trace.steps)
+    await wait_for_configs(cluster, machine, names)

@@ -41,6 +41,8 @@ class World:
         self.network = Network(self.kernel, Random(self.random.random()))
         self.storage = Storage()
         self.groups = SimulatedGroups(self)
+        # By volume, it is given the writes before and after the fault "old disk".
+        self.on_lost_writes: dict[str, Callable[[list[int], list[int]], None]] = {}
         self.directory = Path()
         self.clone_count = 0
         self.addresses_by_node_id: dict[str, str] = {}
