@@ -25,7 +25,12 @@ from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
 from manager.state.core.leader_time import MAX_SKEW_NS, TOLERANCE_NS
 from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.downtimes import MAX_SILENCE_NS, has_downtimes, record_running
+from manager.state.queries.downtimes import (
+    MAX_SILENCE_NS,
+    has_downtimes,
+    record_downtime,
+    record_running,
+)
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
@@ -80,7 +85,7 @@ class TimeKeeper:
         self._changed = Notifier()
         # Whether the time rests on more than the reading of this machine's clock at the start.
         self._is_confirmed = False
-        self._has_led = False
+        self._has_led = self._is_new_cluster = False
         self._may_use_calendar = False
         self._saved_epoch_ns = 0
         self._pending_step_ns: int | None = None
@@ -90,6 +95,7 @@ class TimeKeeper:
 
         Returns whether a process has been part of the cluster since the machine's boot.
         """
+        self._is_new_cluster = is_new_cluster
         epoch_ns = await asyncio.to_thread(self._file.read)
         if epoch_ns is not None:
             self._clock.step(epoch_ns - self._clock.epoch_ns)
@@ -123,6 +129,10 @@ class TimeKeeper:
                 await store.update(partial(postpone_deadlines, step_ns=idle_ns))
             else:
                 self._is_confirmed = True
+        elif self._is_new_cluster and not self._has_led and clock.last_entry_ns:
+            # A cluster that was forced to be new trusts its clock, but may have been off too.
+            idle_ns = clock.now_ns() - clock.last_entry_ns
+            await store.update(partial(record_downtime, duration_ns=idle_ns))
         self._has_led = True
         if step_ns is None or abs(step_ns - clock.wall_offset_ns) > TOLERANCE_NS:
             return

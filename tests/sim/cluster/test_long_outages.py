@@ -7,6 +7,7 @@ import pytest
 
 from agent.swarm.init import init
 from manager.ca.core.tokens import verify_join_token
+from manager.state.queries.downtimes import list_downtimes
 from protos.call import NotAllowed
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from skep.api.remedies import NodeFault
@@ -326,6 +327,8 @@ async def test_expired_manager_becomes_the_only_one_by_force(cluster):
     await run_in(survivor.daemon.process, init(survivor.daemon.env, request))
 
     assert await cluster.read_node_state(survivor) == "ready"
+    [downtime] = list_downtimes(get_store(cluster).view())
+    assert (downtime.end_ns - downtime.start_ns) // DAY_NS == 365
 
 
 @simulated(managers=1, spec=SLOW_RAFT)
