@@ -16,15 +16,19 @@ _TIMEOUT_S = 90
 
 
 @contextmanager
-def run_clone(original: Host, at_rest: AbstractContextManager[object]) -> Iterator[Host]:
+def run_clone(
+    original: Host, at_rest: AbstractContextManager[object], host_class: type[Host] = Host
+) -> Iterator[Host]:
     """Like `boot_copy`, and wait until the new host is refused."""
-    with boot_copy(original, at_rest) as clone:
+    with boot_copy(original, at_rest, host_class) as clone:
         wait_until(lambda: "is a clone" in clone.info()["Error"], "the refusal", _TIMEOUT_S)
         yield clone
 
 
 @contextmanager
-def boot_copy(original: Host, at_rest: AbstractContextManager[object]) -> Iterator[Host]:
+def boot_copy(
+    original: Host, at_rest: AbstractContextManager[object], host_class: type[Host] = Host
+) -> Iterator[Host]:
     """Yield a new host on the original's LAN, whose daemon runs on a copy of its data root.
 
     at_rest:  keeps the original from writing during the second, short pass of the copy.
@@ -34,7 +38,7 @@ def boot_copy(original: Host, at_rest: AbstractContextManager[object]) -> Iterat
         number = stack.enter_context(lan.extra_host())
         root = Path(tempfile.mkdtemp(prefix=f"skep-{lan.name}-{number}-"))
         cgroup = "--cgroup-parent", f"/skep-{lan.name}/clone"
-        clone = Host(root, lan.name, cgroup, lan=lan, number=number)
+        clone = host_class(root, lan.name, cgroup, lan=lan, number=number)
         stack.callback(clone.destroy)
         copy = "rsync", "-aHXx", "--numeric-ids", "--delete", f"{original.root}/data", str(root)
         run(*copy, check=False)  # files may vanish meanwhile
