@@ -86,8 +86,8 @@ def store_keys(tx: Transaction, node_id: str, public_key: str, next_public_key: 
         theirs = other.wireguard if other.id != node_id else None
         if theirs is not None and keys & {theirs.public_key, theirs.next_public_key}:
             raise Conflict(
-                f"it has the same key as {other.display_name}, as after a copy of a machine: let "
-                "it leave the swarm, and join again"
+                f"it has the same key as {other.display_name}, as after a copy of its files: see "
+                "docs/reference/wireguard.md"
             )
     changes: dict[str, object] = {"public_key": public_key, "next_public_key": next_public_key}
     if public_key != member.public_key:

@@ -129,9 +129,10 @@ def test_lost_majority_is_replaced_and_a_manager_that_returns_gets_its_vote_back
         assert get_container(lost) == container
 
 
-def test_lost_node_is_removed_after_its_volumes_are_restored():
+@pytest.mark.parametrize(("size", "managers"), [(3, 1), (5, 5)])
+def test_lost_node_is_removed_after_its_volumes_are_restored(size, managers):
     with (
-        swarm_with_data(3, managers=1, home=1) as (manager, lost, empty),
+        swarm_with_data(size, managers, home=1) as (manager, lost, empty, *others),
         run_s3(lost.network) as s3,
     ):
         manager.docker("secret", "create", "backups", "-", stdin=s3.build_secret().encode())
@@ -139,6 +140,8 @@ def test_lost_node_is_removed_after_its_volumes_are_restored():
         manager.docker(
             "service", "update", "-d", "--constraint-rm", "node.hostname==host1", "shop_db"
         )
+        for other in others:
+            manager.docker("node", "update", "--availability=pause", other.hostname)
         manager.skep("volume", "backup", "shop_rows")
         for host in (lost, empty):
             host.kill_processes()
@@ -150,7 +153,7 @@ def test_lost_node_is_removed_after_its_volumes_are_restored():
             follow(advice, manager)
 
         check_recovered(manager, manager)
-        assert [*nodes(manager)] == [manager.hostname]
+        assert {*nodes(manager)} == {host.hostname for host in (manager, *others)}
 
 
 def test_removed_node_joins_again_with_its_volumes():
