@@ -123,11 +123,11 @@ class Schedule:
         await self._shop.start_batches()
         await self._wait_converged()
         await wait_first(self._run_episodes(), watch_status(self._cluster, self._oracle))
+        await self._shop.remove_batches()  # so the present leader has released reservations
+        await self._wait_converged()
         await check_capacity(self._cluster, self._oracle)
-        await self._shop.remove_batches()
         if self._cluster.world.seed % 3 == 0:
             await self._release_canary()
-        await self._wait_converged()
         if self._cluster.world.seed % 5 == 0:
             await self._set_back_home()
         # It comes last, because a recovery leaves findings that only the user can end.
@@ -173,6 +173,7 @@ class Schedule:
         self._trace.add("schedule", "a canary", f"crashes: {crashes}")
         catalog = Catalog(self._cluster, self._oracle)
         await catalog.run_episode(self._faults or [*FAULTS], crashes=crashes)
+        await self._wait_converged()
 
     async def _set_back_home(self) -> None:
         ((home, _),) = self._cluster.list_running(DATABASE)

@@ -81,7 +81,7 @@ def test_broken_expiry_breaks_a_rule(variant, rule):
         ("postdated-backup", "--data", Rule.LAST_BACKUP),
         ("ignored-failure", "--canary", Rule.FAILED_CANARY_ENDS),
         ("kept-secret", "--duration=150", Rule.OWN_FILES_ONLY),
-        ("leaked-memory", "--duration=150", Rule.FITTING_TASK_RUNS),
+        ("leaked-memory", "--duration=0", Rule.FITTING_TASK_RUNS),
     ],
 )
 def test_old_bug_breaks_a_rule(bug, episode, rule):

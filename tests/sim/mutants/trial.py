@@ -81,7 +81,8 @@ def _main() -> int:
             _run_seeds(checks, limit, output)
             return 0
         options = ["-q", "--tb=no", "-p", "no:cacheprovider", f"--maxfail={limit}"]
-        return pytest.main([*options, "--main-tests", *checks], [_Recorder(output)])
+        options += ["--main-tests", "--ignore=tests/sim/cluster/test_seeds.py"]  # in processes
+        return pytest.main([*options, *checks], [_Recorder(output)])
 
 
 if __name__ == "__main__":
