@@ -10,6 +10,7 @@ from manager.raft.core.errors import MessageRefused
 from manager.raft.core.messages import (
     ConfState,
     Entry,
+    EntryId,
     EntryKind,
     Message,
     MessageKind,
@@ -89,3 +90,11 @@ def test_unknown_kind_of_entry_is_refused() -> None:
 
     with pytest.raises(MessageRefused):
         from_wire(wire)
+
+
+def test_heartbeat_carries_its_match_and_floor() -> None:
+    message = Message(
+        kind=MessageKind.HEARTBEAT, match=EntryId(0, 7), floor=EntryId(3, 9), applied=5
+    )
+
+    assert from_wire(RaftMessage.FromString(to_wire(message).SerializeToString())) == message
