@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -44,6 +45,7 @@ def boot_copy(
         run(*copy, check=False)  # files may vanish meanwhile
         with at_rest:
             run(*copy)
+        shutil.copy(original.root / "daemon.json", root)
         clone.start()
         yield clone
 
