@@ -13,6 +13,7 @@ from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.node import SwarmNode
 from skep.api.errors import SkepError, Unavailable
 from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
+from skep.api.remedies import NodeFault
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
@@ -117,9 +118,11 @@ def describe_broken_paths(
 
 def describe_stopped_manager(status: SwarmStatus, remedy: str) -> list[NodeProblem]:
     """Return a problem if the node's manager has stopped after an error, or was removed."""
+    is_absent = status.manager is ManagerPhase.ABSENT
+    has_unusable_state = status.fault is NodeFault.MANAGER_STATE  # it may wait for an unlock again
     if status.error and status.manager is ManagerPhase.STARTING:
         message = f"its own manager has stopped, and is started again: {status.error}"
-    elif status.error and status.manager is ManagerPhase.ABSENT and status.is_manager:
+    elif status.error and status.is_manager and (is_absent or has_unusable_state):
         message = f"it has the role of a manager, but no manager is running on it: {status.error}"
     else:
         return []

@@ -135,7 +135,10 @@ class NodeCertificates:
         try:
             await self._load()
         except (BadCertificate, UnusableKey) as cause:
-            raise DamagedState(f"this node's certificate is damaged ({cause.message})") from cause
+            raise DamagedState(
+                f"this node's key or certificate is damaged, in its folder swarm/certificates "
+                f"({cause.message})"
+            ) from cause
 
     async def unlock(self, unlock_key: str) -> None:
         """Decrypt the key of a locked manager. Errors: InvalidUnlockKey."""

@@ -59,6 +59,9 @@ async def prepare_new_node(env: SwarmEnv, remotes: Sequence[str], token: str) ->
             break
     await env.remove_tasks("")
     await env.disown_copies()
+    # Other managers have the state, so a copy here would only expose its secrets.
+    if (clone := env.membership.clone) is not None and not clone.is_only_manager:
+        await env.file.clear()
 
 
 async def _set_aside(env: SwarmEnv, node: SwarmNode) -> None:

@@ -42,7 +42,8 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         if node is None:
             if not env.membership.error:
                 raise NotInSwarm
-            await env.file.back_up()
+            if (clone := env.membership.clone) is None or clone.is_only_manager:
+                await env.file.back_up()
             await env.remove_tasks("")
             await env.file.clear()
             env.membership.error, env.membership.has_damaged_files = "", False

@@ -97,6 +97,8 @@ async def _resume_backup(env: SwarmEnv, backup: Path) -> str:
     except TimeoutError as error:
         reason = node.not_ready_reason
         raise Unavailable(f"the files are back, but the node is not ready: {reason}") from error
+    if error_message := node.refusal or node.status.error:
+        raise Unavailable(f"the files are back, but cannot be used: {error_message}")
     return node.node_id
 
 

@@ -10,13 +10,21 @@ import msgspec
 from agent.swarm.core.swarm_status import ManagerPhase, get_manager_unavailable_error
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
-from agent.swarm.ports.manager import LocalManagerClient, ManagerRequest, fetch
-from skep.api.errors import Unavailable
+from agent.swarm.node import SwarmNode
+from agent.swarm.ports.manager import (
+    LocalManagerClient,
+    ManagerConnectionLost,
+    ManagerRequest,
+    fetch,
+)
+from skep.api.errors import SkepError, Unavailable
+from skep.api.remedies import append_remedy
 from skep.api.swarm_errors import NotManager, SwarmNotLocked
 from skep.api.types.swarm import SwarmUnlockRequest, UnlockKeyResponse
 
 # How long an unlock request waits for the managers to regain quorum.
 _QUORUM_TIMEOUT_S = 3.0
+_EXIT_TIMEOUT_S = 10.0
 
 
 async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
@@ -48,6 +56,8 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
                 f"the local manager did not respond within {env.recovery_timeout_s:g} s: restart "
                 "the daemon, and unlock the swarm again"
             ) from error
+        except ManagerConnectionLost as error:
+            raise await _explain_exit(node, error) from error
         if response.status >= 400:
             raise ManagerErrorResponse(response.status, response.body)
         await node.on_unlocked(request.UnlockKey)
@@ -55,6 +65,15 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(_QUORUM_TIMEOUT_S):
                 await node.wait_ready()
+
+
+async def _explain_exit(node: SwarmNode, error: SkepError) -> SkepError:
+    """Return the cause of a manager's exit. It reads its state only once it is unlocked."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_EXIT_TIMEOUT_S):
+            await node.wait_until(lambda status: bool(status.error))
+            return Unavailable(append_remedy(node.status.error, node.remedy))
+    return error
 
 
 async def fetch_unlock_key(manager: LocalManagerClient) -> str:

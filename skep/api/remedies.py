@@ -12,7 +12,7 @@ from typing import Final, assert_never
 
 from msgspec import Struct
 
-MAX_REMEDY_LENGTH: Final = 800
+MAX_REMEDY_LENGTH: Final = 900
 """No remedy is longer, so a report can shorten its cause and keep its remedy whole."""
 
 
@@ -74,7 +74,8 @@ def append_remedy(cause: str, remedy: str) -> str:
 _CLONE: Final = (
     "To make the refused machine a new node, run `skep node add USER@HOST`, or run there the "
     "command that `docker swarm join-token worker` prints. That deletes its copy of the node's "
-    "identity and state; its volumes stay, as kept copies if they have a home. To keep it as the "
+    "identity and state, but an only manager's stays in its folder swarm-backups, with all "
+    "secrets. Its volumes stay, as kept copies if they have a home. To keep it as the "
     'node instead, see "A machine was cloned" in docs/reference/recovery.md'
 )
 _RESTORE: Final = (
@@ -136,11 +137,12 @@ def _describe_new_node(node: NodeFacts) -> str:
 
 def _describe_rejoin(node: NodeFacts) -> str:
     role = "manager" if node.is_manager else "worker"
+    state = ", and moves its manager's state, with all secrets, to the folder swarm-backups"
     homes = ". Named volumes stay, and `skep status` then says how to use them again"
     return (
         "Run `docker swarm leave --force` here, which deletes its tasks with their unnamed "
-        f"volumes. To join again, run the command that `docker swarm join-token {role}` prints on "
-        f"a manager{homes if node.has_homes else ''}"
+        f"volumes{state if node.is_manager else ''}. To join again, run the command that `docker "
+        f"swarm join-token {role}` prints on a manager{homes if node.has_homes else ''}"
     )
 
 

@@ -362,3 +362,9 @@ KEPT_NEWER_COPIES: Final = _gated(
     "stay until the older data is accepted or replaced",
     affects=no_object,
 )
+REJOINED_HOMES: Final = _gated(
+    "`skep node recover` of a node whose machine has joined again with the volume",
+    "restores an older backup, with a warning",
+    "is refused without `--from-backups`",
+    affects=no_object,
+)

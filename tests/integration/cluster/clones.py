@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
@@ -52,6 +53,7 @@ def boot_copy(
 
 def list_container_starts(host: Host) -> list[str]:
     """Return the names of the containers that a host's present daemon has started."""
-    flags = "--since=1", "--until=0s", "--filter=event=start", "--format={{json .}}"
+    # The docker command rounds a relative time down to whole seconds.
+    flags = "--since=1", f"--until={time.time():.6f}", "--filter=event=start", "--format={{json .}}"
     events = map(json.loads, host.docker("events", *flags).stdout.splitlines())
     return [event["Actor"]["Attributes"]["name"] for event in events]

@@ -64,6 +64,7 @@ def test_clone_runs_nothing_and_joins_as_a_new_node(start_hosts, role, has_wireg
 
         wait_for_problems(manager)
         assert len({node["ID"] for node in manager.get("/nodes")}) == 3
+        assert not (clone.root / "data/swarm-backups").exists()
         (copy,) = clone.docker("volume", "ls", "-q").stdout.split()
         assert copy.startswith("rows.cloned-")
         assert (clone.root / f"data/volumes/{copy}/_data/rows").read_text() == "row\n"

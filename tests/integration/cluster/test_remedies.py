@@ -101,7 +101,7 @@ def test_manager_with_a_damaged_log_keeps_its_node_and_tasks(has_autolock):
             wait_until(lambda: not json.loads(keys.read_bytes()).get("kek"), "the lock", 60)
         damage(damaged, "raft.db")
         if has_autolock:
-            assert unlock(damaged, key) != ""
+            assert "raft.db" in unlock(damaged, key)
             assert "unlock it" in wait_for_advice(damaged, "doctor", "raft.db")
             assert "invalid key" in unlock(damaged, f"SWMKEY-1-{'A' * 43}")
             assert unlock(damaged, key) == ""
@@ -161,6 +161,8 @@ def test_removed_node_joins_again_with_its_volumes():
         manager.docker("node", "rm", "--force", removed.hostname)
 
         follow(wait_for_advice(removed, "doctor", "refuse this node"), removed, manager)
+        wait_until(lambda: "same name" in manager.skep("volume", "ls"), "the volume's report")
+        assert "host1 has joined again" in shell.run(manager, "skep node recover host1", 1)
         follow_advice_on_homes(manager, removed)
 
         check_recovered(manager, removed)
@@ -231,7 +233,7 @@ def test_forced_leave_of_the_last_manager_can_be_undone(flags):
 
         folder = {"/var/lib/skep/swarm-backups/1-20260131T120000Z": str(first)}
         undo = example("recovery.md", "undo-leave", folder)
-        assert "is back in its swarm" in shell.run(manager, undo)
+        assert ("docker swarm unlock" in shell.run(manager, undo)) == bool(flags)
         if flags:
             assert manager.info()["LocalNodeState"] == "locked"
             assert unlock(manager, parse_unlock_key(output)) == ""

@@ -45,6 +45,7 @@ from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5_data import OUTDATED_BACKUPS
+from skep.api.behavior_changes.v0_6 import REJOINED_HOMES
 from skep.api.errors import Conflict
 from skep.api.types.claims import describe_data
 from skep.api.types.node_volumes import VolumeStorage
@@ -202,12 +203,36 @@ def _choose_volumes(
         if source in request.without:
             effect = ", and starts empty" if _is_needed(group, source) else ""
             plan.Warnings.append(f"{describe_data(source)} is given up{effect}")
+        elif _check_rejoined(state, request, source, plan):
+            continue
         elif choice := _choose_source(state, request, source, plan):
             volumes.append(replace(choice[0], may_replace=True))
             copies += [choice[1]] if choice[1] else []
     _check_moments(state, group, volumes, plan)
     _check_doubts(state, request, volumes, plan)
     return volumes, copies, plan
+
+
+def _check_rejoined(state: State, request: GroupRequest, source: str, plan: RestorePlan) -> bool:
+    """Refuse a backup if the lost node's machine is back with the volume; return whether it is.
+
+    Only the host name ties the new node to the lost one, so the user decides.
+    """
+    owner = get_volume_owner(request.group, source, request.owner)
+    claim = next((claim for claim in request.group.claims if source in claim.sources), None)
+    if claim is None or request.use_copies is False or request.is_takeover:
+        return False
+    for copy in state.node_volumes.by(volume=source):
+        node = state.nodes.get(copy.node_id)
+        is_same_machine = node is not None and node.display_name == claim.hostname
+        if is_same_machine and copy.node_id != claim.node_id and copy.owner in {"", owner}:
+            is_refused = not is_change_disabled(state, REJOINED_HOMES)
+            (plan.Problems if is_refused else plan.Warnings).append(
+                f"{claim.hostname} has joined again, and has a volume {source}: `skep volume "
+                f"set-home {claim.name} {copy.node_id}` uses it, and `--from-backups` ignores it"
+            )
+            return is_refused
+    return False
 
 
 def _choose_source(

@@ -169,8 +169,8 @@ def _explain_pinned(
         names = " ".join(claim.name for claim in claims)
         group, move = ("claim", "move") if has_only_slot_claims else ("volume", "set-home")
         return (
-            f"{message}: use {recovery and f'{recovery} to restore its backups, '}"
-            f"`skep {group} {move} {names} NODE` if NODE has the data, "
+            f"{message}: use `skep {group} {move} {names} NODE` if NODE has the data, "
+            f"{recovery and f'{recovery} to restore its backups, '}"
             f"or `skep {group} release {names}` to start without it"
         )
     if is_expected_to_reconnect(node) and node.spec.Availability == NodeAvailability.ACTIVE:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from skep.api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
+from skep.api.types.swarm import LocalNodeState
 from skep.client.command import Command, UsageError
 from skep.client.command_table import import_node_module
 from skep.client.commands.cluster.backup_key import (
@@ -26,6 +27,7 @@ from skep.client.commands.cluster.repository import (
 )
 from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, ApiClient, connect, read_chunks
 from skep.client.core.backup_folder import format_backup_name, select_backups_to_prune
+from skep.client.core.diagnosis import SystemInfoView
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag
@@ -195,6 +197,8 @@ def _restore_from_file(api: ApiClient, args: argparse.Namespace) -> None:
     node_id = api.post("/cluster/restore", str, body=request, timeout_s=timeout_s)
     if is_folder:
         print_lines([f"This node ({node_id}) is back in its swarm, as before it left."])
+        if api.get("/info", SystemInfoView).Swarm.LocalNodeState == LocalNodeState.LOCKED:
+            print_lines(["It is locked: run `docker swarm unlock`."])
         return
     advice = (
         "The other managers must leave (docker swarm leave --force) and join again; so must "
