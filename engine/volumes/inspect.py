@@ -70,12 +70,16 @@ async def discover(env: VolumesEnv, name: str) -> bool:
 
 
 async def has_volume(env: VolumesEnv, name: str) -> bool:
-    """Return whether a volume with this name exists in any driver. Errors: the plugin's errors."""
+    """Return whether a volume with this name exists in any driver, and still has its directory.
+
+    Errors:  the plugin's errors.
+    """
     try:
         await inspect(env, name)
     except NotFound:
         return False
-    return True
+    record = env.store.find(name)
+    return record is None or not record.is_local or await env.disk.has_directory(name)
 
 
 def to_api(env: VolumesEnv, record: VolumeRecord, usage: VolumeUsage | None = None) -> Volume:

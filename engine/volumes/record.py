@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from engine.core.owners import find_labelled_stack
 from engine.core.volume import DRIVER
-from skep.api.labels.table.services import VOLUME_COPY_OF, VOLUME_STAGING
+from skep.api.labels.table.services import VOLUME_CLAIM, VOLUME_COPY_OF, VOLUME_STAGING
 from skep.process.times import SECOND_NS, to_api_time
 
 
@@ -36,6 +36,11 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
     is_tentative: bool = False
     renamed_from: str = ""
     sequence: int = 0
+
+    @property
+    def is_claimed(self) -> bool:
+        """Whether the volume has a home, so that an empty one must not take its place unasked."""
+        return VOLUME_CLAIM.name in (self.labels or {})
 
     @property
     def is_local(self) -> bool:

@@ -54,7 +54,7 @@ async def remove(
 async def remove_if_stray(env: VolumesEnv, name: str) -> None:
     """Delete a local volume that has no claim's label, no container, and not one byte."""
     record = env.store.find(name)
-    if record is None or not record.is_local or VOLUME_CLAIM.name in (record.labels or {}):
+    if record is None or not record.is_local or record.is_claimed:
         return
     if not env.store.references(name) and not await env.disk.usage(name):
         with suppress(VolumeInUse):

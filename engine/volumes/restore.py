@@ -31,6 +31,9 @@ async def restore(env: VolumesEnv) -> None:
         await env.store.drop(record.name)
     for record in env.store.list_local():
         try:
+            if record.is_claimed and not await env.disk.has_directory(record.name):
+                log.error("volume.missing", volume=record.name)  # its disk may only be unmounted
+                continue
             await env.disk.create(record.name)
             await save_note(env, record)
         except SkepError as error:

@@ -24,6 +24,10 @@ class FakeVolumeDisk:
         """Return where a volume would be."""
         return Path("/data/volumes") / name / "_data"
 
+    async def has_directory(self, name: str) -> bool:
+        """Return whether the volume was created."""
+        return name in self.present
+
     async def has_files(self, name: str) -> bool:
         """Return whether the volume is listed in `foreign`."""
         return name in self.foreign

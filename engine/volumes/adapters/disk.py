@@ -57,6 +57,17 @@ class LocalVolumeDisk:
         """Return the path of a volume's data directory, whether it exists or not."""
         return self._root / name / "_data"
 
+    async def has_directory(self, name: str) -> bool:
+        """Return whether the volume's data directory exists. A mount there is not touched."""
+
+        def is_listed() -> bool:
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+                return "_data" in os.listdir(self._root / name)
+            return False
+
+        with _translate_errors(f"read {name}"):
+            return await asyncio.to_thread(is_listed)
+
     async def has_files(self, name: str) -> bool:
         """Return whether the volume's directory contains more than an empty `_data`."""
         with _translate_errors(f"create {name}"):

@@ -16,6 +16,10 @@ class VolumeDisk(Protocol):
     def mountpoint(self, name: str) -> Path:
         """Return the path of a volume's data directory, whether it exists or not."""
 
+    async def has_directory(self, name: str) -> bool:
+        """Return whether the volume's data directory exists."""
+        ...
+
     async def has_files(self, name: str) -> bool:
         """Return whether the volume's directory already holds files."""
         ...

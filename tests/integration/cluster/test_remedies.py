@@ -250,3 +250,24 @@ def test_manager_that_leaves_a_working_cluster_keeps_no_secrets():
         hosts[1].docker("swarm", "leave", "--force")
 
         assert [*(hosts[1].root / "data").glob("swarm*/*")] == []
+
+
+def test_home_whose_directory_is_lost_gets_no_empty_one_unasked():
+    with swarm_with_data(1, managers=1, home=0) as (host,):
+        volume, aside = host.root / "data/volumes/shop_rows", host.root / "data/aside"
+
+        def reboot_without_volume():
+            host.kill_processes()
+            volume.rename(aside)
+            host.start()
+            return wait_for_advice(host, "status", "shop_rows is missing on this node")
+
+        reboot_without_volume()
+        assert not volume.exists()
+        aside.rename(volume)
+        check_recovered(host, host)
+
+        assert "`skep volume release shop_rows`" in reboot_without_volume()
+        host.skep("volume", "release", "shop_rows")
+        wait_until(lambda: get_container(host), "a task on an empty volume", 60)
+        assert [*(volume / "_data").iterdir()] == []
