@@ -159,11 +159,11 @@ def test_unlock_attempts_are_rate_limited(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "damage", [b"", b"{}", b"\0" * 100, b'{"version":1,"kek_digest":"","keys":[]}']
 )
-def test_damaged_key_file_is_reported_with_advice(tmp_path: Path, damage: bytes) -> None:
+def test_damaged_key_file_is_reported(tmp_path: Path, damage: bytes) -> None:
     create_keys(tmp_path)
     (tmp_path / "keys.json").write_bytes(damage)
 
-    with pytest.raises(DamagedKeys, match=r"keys\.json is damaged.*backup"):
+    with pytest.raises(DamagedKeys, match=r"keys\.json is damaged.*cannot be decrypted"):
         Keys(tmp_path, ManualClock()).open()
 
 

@@ -13,8 +13,9 @@ import pytest
 from agent.swarm.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from manager.raft.storage.keys import Keys
-from skep.api.errors import Forbidden, Internal, Unavailable
+from skep.api.errors import Forbidden, Unavailable
 from skep.api.swarm_errors import (
+    DamagedState,
     FingerprintMismatch,
     InvalidJoinToken,
     InvalidUnlockKey,
@@ -520,11 +521,11 @@ async def test_demoted_node_loads_key_after_crash_without_unlock(
 
 
 @pytest.mark.parametrize("name", ["node.key", "node.crt", "root.crt"])
-async def test_damaged_certificate_says_what_to_do(harness: CertificateHarness, name: str) -> None:
+async def test_damaged_certificate_names_its_folder(harness: CertificateHarness, name: str) -> None:
     await harness.join_node()
     (harness.directory / "certificates" / name).write_bytes(b"\0" * 64)
 
-    with pytest.raises(Internal, match=r"damaged.*leave"):
+    with pytest.raises(DamagedState, match="damaged, in its folder swarm/certificates"):
         await harness.restart_node()
 
 

@@ -48,7 +48,7 @@ class FakeCaClient:
         return self._sign(IssueRequest(address, request, token.text(), availability))
 
     async def renew(
-        self, address: str, credentials: Credentials, request: bytes
+        self, address: str, credentials: Credentials, request: bytes, token: str = ""
     ) -> CertificateResponse:
         """Sign for the node and the role that the test set."""
         return self._sign(IssueRequest(address, request))

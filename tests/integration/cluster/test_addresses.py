@@ -14,50 +14,23 @@ from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
+from tests.integration.cluster.pages_and_problems import (
+    LARGE_SERVER,
+    TIMEOUT_S,
+    list_problems,
+    wait_for_page,
+    wait_for_problems,
+)
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import init_swarm, join, join_token, wait_for_managers
 from tests.integration.cluster.task_networks import (
     SLEEP,
     create_network,
     run_container,
-    try_http_get,
 )
 from tests.support.waiting import wait_until
 
 StartHosts = Callable[[int], Cluster]
-
-# The page's last line follows 200 kB, so it arrives only if full-sized packets do.
-LARGE_SERVER = (
-    "busybox", "sh", "-c",
-    "mkdir /www; (seq 35000; echo end) >/www/index.html; exec httpd -f -p 80 -h /www",
-)  # fmt: skip
-TIMEOUT_S = 60
-
-
-def list_problems(manager: Host) -> dict[str, str]:
-    """Return the messages of the problems that `skep status` shows, by reason."""
-    problems = manager.get("/cluster/overview")["Problems"]
-    return {problem["Reason"]: problem["Message"] for problem in problems}
-
-
-def wait_for_problems(manager: Host, *reasons: str) -> dict[str, str]:
-    """Wait until the cluster has exactly these problems."""
-    seen: list[dict[str, str]] = [{}]
-
-    def has_reasons() -> bool:
-        seen.append(list_problems(manager))
-        return set(seen[-1]) == set(reasons)
-
-    try:
-        wait_until(has_reasons, f"the problems {reasons}", TIMEOUT_S)
-    except AssertionError as error:
-        raise AssertionError(f"{error}: {seen[-1]}") from None
-    return seen[-1]
-
-
-def wait_for_page(netns: Path, address: str, port: int) -> None:
-    """Wait until the whole page of `LARGE_SERVER` arrives."""
-    wait_until(lambda: try_http_get(netns, address, port) == "end", f"{address}:{port}", TIMEOUT_S)
 
 
 def serve_on(manager: Host, host: Host, *flags: str) -> None:

@@ -6,16 +6,16 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.integration.cluster.autolock import parse_unlock_key, unlock
 from tests.integration.cluster.clones import boot_copy, list_container_starts, run_clone
 from tests.integration.cluster.gateway import host_netns
-from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
-from tests.integration.cluster.swarm import init_swarm, join, join_token, wait_until_settled
-from tests.integration.cluster.test_addresses import (
+from tests.integration.cluster.pages_and_problems import (
     LARGE_SERVER,
     wait_for_page,
     wait_for_problems,
 )
-from tests.integration.cluster.test_recovery import parse_unlock_key, unlock
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.swarm import init_swarm, join, join_token, wait_until_settled
 from tests.support.waiting import wait_until
 
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import pytest
 
 from tests.integration.application.machines import Machine
+from tests.integration.cluster.autolock import parse_unlock_key, unlock
+from tests.integration.cluster.homed_service import add_data, check_recovered
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.remedies import follow, wait_for_advice
 from tests.integration.cluster.swarm import create_swarm, wait_for_managers
-from tests.integration.cluster.test_recovery import parse_unlock_key, unlock
-from tests.integration.cluster.test_remedies import add_data, check_recovered
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.faketime import FAKETIME, build_faketime_command, write_offset

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from tests.integration.cluster.autolock import parse_unlock_key, unlock
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
@@ -200,19 +200,6 @@ def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
         wait_until(lambda: count_trusted_roots() == 2, "the node to trust the new root too", 30)
         assert "certificate.roots_not_saved" in full.log.read_text()
         assert "cannot store" not in full.info()["Error"]
-
-
-def parse_unlock_key(output: str) -> str:
-    """Return the unlock key in the CLI's output."""
-    match = re.search(r"SWMKEY-1-[A-Za-z0-9+/]{43}", output)
-    assert match is not None, output
-    return match[0]
-
-
-def unlock(host: Host, key: str) -> str:
-    """Run `docker swarm unlock` with a key; return the error, or "" on success."""
-    result = host.docker("swarm", "unlock", check=False, stdin=f"{key}\n".encode())
-    return result.stderr.strip() if result.returncode else ""
 
 
 def read_swarm_files(host: Host) -> bytes:

@@ -8,12 +8,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.integration.cluster.autolock import parse_unlock_key, unlock
+from tests.integration.cluster.homed_service import add_data, check_recovered, get_container
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
-from tests.integration.cluster.projects import write
 from tests.integration.cluster.remedies import follow, follow_advice_on_homes, wait_for_advice
-from tests.integration.cluster.services import load_busybox
 from tests.integration.cluster.swarm import (
-    configs,
     create_swarm,
     init_swarm,
     join,
@@ -21,28 +20,12 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     wait_for_node_state,
 )
-from tests.integration.cluster.test_recovery import parse_unlock_key, unlock
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.s3_server import run_s3
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(500)
-
-STACK = """
-services:
-  db:
-    image: busybox
-    command: sleep 1000
-    stop_signal: KILL
-    volumes: ["rows:/data"]
-    deploy:
-      placement: {constraints: [node.hostname==HOME]}
-      restart_policy: {delay: 100ms}
-      update_config: {monitor: 1s}
-volumes:
-  rows:
-"""
 
 
 @contextmanager
@@ -52,35 +35,6 @@ def swarm_with_data(size, managers, home):
         create_swarm(hosts, managers)
         add_data(hosts, hosts[home])
         yield hosts
-
-
-def add_data(hosts, home):
-    load_busybox(hosts)
-    hosts[0].docker("config", "create", "kept", "/etc/hosts")
-    write(hosts[0], {"shop.yml": STACK.replace("HOME", home.hostname)})
-    shell.run(hosts[0], "skep stack deploy --resolve-image never -c shop.yml shop")
-    home.docker("exec", get_container(home), "sh", "-c", "echo row >/data/rows")
-
-
-def get_container(host):
-    return host.docker("ps", "-q", "--filter", "name=db").stdout.strip()
-
-
-def check_recovered(manager, home):
-    """Check that the service runs with its row, the state is whole, and no error is left."""
-
-    def has_row():
-        result = home.docker("exec", get_container(home) or "db", "cat", "/data/rows", check=False)
-        return result.stdout == "row\n"
-
-    def list_errors():
-        status = json.loads(manager.skep("status", "--format", "json", check=False))
-        return [problem for problem in status["Problems"] if problem["Level"] == "error"]
-
-    wait_until(has_row, "the service to run with its row", 60)
-    assert "kept" in configs(manager)
-    wait_until(lambda: not list_errors(), "status to have no error", 60)
-    wait_until(lambda: "no known faults" in home.skep("doctor", check=False), "the doctor", 60)
 
 
 def damage(host, name):

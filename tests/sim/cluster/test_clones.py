@@ -14,7 +14,7 @@ from tests.sim.cluster.cluster import run_in
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.faults import FAULTS, cut_links
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.test_managers import list_followers, read_term, write_config
+from tests.sim.cluster.manager_steps import list_followers, read_term, write_config
 from tests.sim.cluster.world import wait_until
 
 SLOW_RAFT = {"Raft": {"ElectionTick": 25, "HeartbeatTick": 5}}

@@ -13,7 +13,7 @@ from tests.sim.cluster.cluster import run_in
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.machine import Machine
-from tests.sim.cluster.test_managers import list_configs, write_config
+from tests.sim.cluster.manager_steps import list_configs, write_config
 from tests.sim.cluster.world import wait_until
 
 _MEMBERSHIP = ("node.json", "node.json.copy")

@@ -8,23 +8,8 @@ from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.manager_steps import list_configs, list_followers, read_term, write_config
 from tests.sim.cluster.world import wait_until
-
-
-def read_term(machine):
-    return machine.manager.components.consensus.status().raft.hard_state.term
-
-
-def list_followers(cluster):
-    return [machine for machine in cluster.list_managers() if machine is not cluster.leader]
-
-
-async def write_config(cluster, name, via=None):
-    await cluster.request("POST", "/configs/create", {"Name": name, "Data": b"x"}, via)
-
-
-async def list_configs(cluster, via):
-    return [config["Spec"]["Name"] for config in await cluster.request("GET", "/configs", via=via)]
 
 
 @pytest.mark.slow

@@ -8,8 +8,8 @@ from manager.raft.core.stalls import STALL_S
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.harness import simulated
+from tests.sim.cluster.manager_steps import list_configs, list_followers, read_term, write_config
 from tests.sim.cluster.old_disks import set_disk_back
-from tests.sim.cluster.test_managers import list_configs, list_followers, read_term, write_config
 from tests.sim.cluster.world import wait_until
 from tests.stateful.data.steps import Files
 

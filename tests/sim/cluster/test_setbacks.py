@@ -12,6 +12,7 @@ from tests.sim.cluster.clocks import get_store
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.faults import FAULTS
 from tests.sim.cluster.gallery import PHOTOS, PREVIEWS, SHARED, STANDBY
+from tests.sim.cluster.group_steps import install as install_group
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.setbacks import (
     LEADER_RESOLUTION_S,
@@ -21,7 +22,7 @@ from tests.sim.cluster.setbacks import (
     set_back,
     wait_for_setbacks,
 )
-from tests.sim.cluster.test_standby_copies import (
+from tests.sim.cluster.standby_steps import (
     BACKUPS,
     SLOW_RAFT,
     install,
@@ -29,7 +30,6 @@ from tests.sim.cluster.test_standby_copies import (
     operate,
     recover,
 )
-from tests.sim.cluster.test_switchovers import install as install_group
 from tests.sim.cluster.world import wait_until
 
 

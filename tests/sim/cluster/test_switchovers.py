@@ -7,31 +7,11 @@ import pytest
 from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.engine import CRASHING, MISSING
-from tests.sim.cluster.group_operator import NAME, SINGLE_IMAGE, GroupOperator, build_single
+from tests.sim.cluster.group_operator import NAME, SINGLE_IMAGE, build_single
+from tests.sim.cluster.group_steps import NEW, OLD, build, create_operator, install
 from tests.sim.cluster.harness import simulated
-from tests.sim.cluster.oracle import Oracle
-from tests.sim.cluster.replication import build_group
 
-OLD, NEW = "member:1", "member:2"
-SWITCHOVER = "skep.replication.switchover"
 on_workers = simulated(managers=1, workers=3)
-
-
-def build(image=OLD, command="switchover", replicas=3, **variables):
-    spec = build_group(NAME, image, **variables)
-    spec["Labels"][SWITCHOVER] = command
-    spec["Mode"]["Replicated"]["Replicas"] = replicas
-    spec["TaskTemplate"]["Placement"]["Constraints"] = ["node.labels.banned!=yes"]
-    return spec
-
-
-async def create_operator(cluster):
-    await cluster.update_node(cluster.leader, Availability="pause")
-    return GroupOperator(cluster, Oracle(cluster))
-
-
-async def install(cluster, spec=None, primary=1):
-    return await (await create_operator(cluster)).install(spec or build(), primary)
 
 
 async def read_drain(cluster, machine):
