@@ -8,7 +8,6 @@ from engine.volumes import rename
 from engine.volumes.env import VolumesEnv
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
-from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.node_volumes import CLONED_COPY_KIND
 
 log = structlog.get_logger(__name__)
@@ -18,7 +17,7 @@ async def retire_cloned_volumes(env: VolumesEnv) -> None:
     """Rename the volumes that have a home. One that a container mounts keeps its name."""
     suffix = f"{CLONED_COPY_KIND}-{new_object_id()[:8]}"
     for record in env.store.list_local():
-        if VOLUME_CLAIM.name in (record.labels or {}):
+        if record.is_claimed:
             try:
                 await rename.retire(env, record.name, record.sequence, f"{record.name}.{suffix}")
             except SkepError as error:

@@ -9,7 +9,6 @@ from engine.containers.exclusive_mounts import map_long_lived_writers
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
-from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.previews import read_preview_id
 from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 
@@ -22,7 +21,7 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
-        is_claimed = VOLUME_CLAIM.name in (record.labels or {})
+        is_claimed = record.is_claimed
         belongs_to_service = is_claimed or bool(record.stack or record.copy_of)
         return not belongs_to_service, not store.references(record.name), record.created
 
