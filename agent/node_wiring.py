@@ -16,7 +16,8 @@ from agent.swarm.certificates import NodeCertificates
 from agent.swarm.core.node_state import Boot, SavedNodeState
 from agent.swarm.env import SwarmMembership
 from agent.swarm.events import follow_events
-from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.node import SwarmNode
+from agent.swarm.node_env import NodeEnv
 from agent.swarm.ports.manager import LocalManagerClient, ManagerLauncher
 from agent.swarm.ports.node_file import NodeFile
 from agent.swarm.unlock import fetch_unlock_key

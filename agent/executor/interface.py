@@ -73,6 +73,10 @@ class Executor(Protocol):
         """Return whether the node, or one of its plugins, has this volume."""
         ...
 
+    async def recreate_volume_directory(self, name: str) -> None:
+        """Give a volume whose directory was lost an empty one."""
+        ...
+
     def find_volume_labels(self, name: str) -> Mapping[str, str] | None:
         """Return the labels of a volume; None if the node has no record of it."""
         ...

@@ -59,8 +59,7 @@ async def prepare_new_node(env: SwarmEnv, remotes: Sequence[str], token: str) ->
             break
     await env.remove_tasks("")
     await env.disown_copies()
-    # Other managers have the state, so a copy here would only expose its secrets.
-    if (clone := env.membership.clone) is not None and not clone.is_only_manager:
+    if env.membership.is_spare_clone:  # before the join would back it up
         await env.file.clear()
 
 
@@ -82,4 +81,4 @@ async def _report(clone: SwarmNode, state: MachineState) -> None:
     with suppress(SkepError):  # the leader repeats its refusal
         if clone.certificates.credentials is None:
             await clone.certificates.load()
-        await clone.check_machine(state)
+        await clone.clone_check.ask(state)

@@ -24,10 +24,6 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
 
-async def _do_nothing() -> None:
-    pass
-
-
 class MembershipBusy(Unavailable):
     """Another change of the node's membership has not ended."""
 
@@ -61,6 +57,11 @@ class SwarmMembership:
     def clone(self) -> SwarmNode | None:
         """The stopped node of a machine that is refused as a clone, until it joins or leaves."""
         return self._clone if self.node is None and self.error else None
+
+    @property
+    def is_spare_clone(self) -> bool:
+        """Whether other managers have a refused machine's state, so that it keeps no backup."""
+        return self.clone is not None and not self.clone.is_only_manager
 
     def set_clone(self, node: SwarmNode, error: str) -> None:
         """Give up a node that has stopped, because this machine is a clone."""
@@ -174,13 +175,13 @@ class SwarmEnv:
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]
+    stop_serving: Callable[[], Awaitable[None]]
+    disown_copies: Callable[[], Awaitable[None]]
+    delete_kept_logs: Callable[[], Awaitable[None]]
     prestart_manager: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = (
         nullcontext
     )
-    stop_serving: Callable[[], Awaitable[None]] = _do_nothing
-    disown_copies: Callable[[], Awaitable[None]] = _do_nothing
     has_auto_unlock: bool = False
-    delete_kept_logs: Callable[[], Awaitable[None]] = _do_nothing
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0
     recovery_timeout_s: float = 600.0

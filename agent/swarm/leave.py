@@ -42,7 +42,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         if node is None:
             if not env.membership.error:
                 raise NotInSwarm
-            if (clone := env.membership.clone) is None or clone.is_only_manager:
+            if not env.membership.is_spare_clone:
                 await env.file.back_up()
             await env.remove_tasks("")
             await env.file.clear()

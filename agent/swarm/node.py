@@ -22,50 +22,42 @@ import structlog
 
 from agent.hooks import Hooks
 from agent.host.core.addresses import split_host_port
-from agent.link.connection import Connector, Relays
 from agent.link.core.manager_link import ManagerPeers
-from agent.link.machine_check import MachineCheck
-from agent.link.messages import SessionMessage, SessionRequest, request_to_wire
+from agent.link.messages import SessionMessage, SessionRequest
 from agent.link.relay_fallback import RelayFallback
 from agent.link.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.clone_check import CloneCheck
 from agent.swarm.core.address_change import (
-    list_former_addresses,
-    list_other_managers,
     record_admission,
 )
-from agent.swarm.core.node_state import Boot, KnownManager, SavedNodeState
+from agent.swarm.core.faults import find_fault, is_only_manager
+from agent.swarm.core.node_state import KnownManager, SavedNodeState
 from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.disk_marks import DiskMarks
+from agent.swarm.node_env import NodeEnv
 from agent.swarm.node_features import NodeFeatures, merge_loops
 from agent.swarm.ports.certificates import Certificates
-from agent.swarm.ports.manager import ManagerArguments, ManagerLauncher
-from agent.swarm.ports.node_file import NodeFile
+from agent.swarm.ports.manager import ManagerArguments
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.supervisor import Supervisor
 from agent.swarm.write_retrier import WriteRetrier
-from protos.skep.v1.dispatcher_pb2 import CheckMachineRequest, MachineState
 from skep.api.addresses import local_address
 from skep.api.errors import Forbidden, Internal, SkepError, Unavailable
 from skep.api.remedies import NodeFacts, NodeFault, describe_remedy
 from skep.api.swarm_errors import (
-    CLONE_REPORT_INTERVAL_S,
     CloneRefused,
     DamagedState,
-    InvalidUnlockKey,
-    MachineUndecided,
 )
-from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
-from skep.api.types.nodes import NodeDescription, NodeRole
+from skep.api.types.nodes import NodeRole
 from skep.pki.channels import Credentials
 from skep.pki.errors import CertificateExpired, RenewalNeedsToken, RootExpired
 from skep.pki.handshake_errors import ExpiredManager
-from skep.process.backoff import Backoff, RandomSource
-from skep.process.clock import Clock
+from skep.process.backoff import Backoff
 from skep.process.components import Components
 from skep.process.notifier import Notifier
-from skep.process.supervisor import Loops, LoopSupervisor
+from skep.process.supervisor import Loops
 from skep.process.tasks import first_error, unwrap_group, wait_first
 
 log = structlog.get_logger(__name__)
@@ -75,36 +67,6 @@ _EVENTS_RETRY_S = 1.0
 _STATUS_TIMEOUT_S = 20.0
 _START_S = 30.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
-
-
-async def _list_no_addresses() -> frozenset[str]:
-    return frozenset()
-
-
-@dataclass(frozen=True, slots=True)
-class NodeEnv:
-    """The dependencies of a node.
-
-    follow_events: republishes the local manager's events.
-    on_failure:    is told why a vital part of a running node has ended, so that the daemon exits.
-    on_refusal:    is called when the node has ended because this machine is a clone.
-    """
-
-    file: NodeFile
-    certificates: Certificates
-    launcher: ManagerLauncher
-    connector: Connector
-    relays: Relays
-    clock: Clock
-    random: RandomSource
-    describe: Callable[[], Awaitable[NodeDescription]]
-    host_networks: Callable[[], Awaitable[HostNetworks]]
-    supervisor: LoopSupervisor
-    follow_events: Callable[[], Awaitable[None]]
-    on_failure: Callable[[str], None]
-    on_refusal: Callable[[], None] = lambda: None
-    boot: Boot = Boot()  # noqa: RUF009 - it is frozen
-    list_addresses: Callable[[], Awaitable[frozenset[str]]] = _list_no_addresses
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +109,7 @@ class SwarmNode:
         self._has_damaged_identity = False
         self._session_error = ""
         self._is_handshake_refused = False
-        self._is_refused = False
+        self._is_removed = False
         self._status_deadline_s = 0.0
         self._announced_role: NodeRole | None = None
         self._announced_managers = state.managers
@@ -155,7 +117,7 @@ class SwarmNode:
         self._managers_lock = asyncio.Lock()
         self.writes = WriteRetrier(env.clock)
         self._marks = DiskMarks(env.file)
-        self._needs_machine_check = False
+        self.clone_check = CloneCheck(env, lambda: self.state, self._on_session_lost)
         self._clone_error: CloneRefused | None = None
         self.refusal = ""
         """Why the managers refuse this machine as a clone; "" if they do not."""
@@ -169,7 +131,7 @@ class SwarmNode:
         """Start the node; `wait_ready` returns the outcome."""
         if isinstance(mode, ResumeSwarm):
             self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
-            self._needs_machine_check = not (self.is_admitted or mode.force_new_cluster)
+            self.clone_check.is_due = not (self.is_admitted or mode.force_new_cluster)
         self._task = asyncio.create_task(self._run(mode), name="swarm.node")
         self._task.add_done_callback(self._on_task_done)
 
@@ -182,33 +144,6 @@ class SwarmNode:
     def is_admitted(self) -> bool:
         """Whether a leader has admitted this machine since its boot and its last move."""
         return self.state.boot_id == self._env.boot.id
-
-    async def check_machine(self, state: MachineState) -> None:
-        """Ask the managers about this machine, unless its key is locked.
-
-        Errors:  CloneRefused, MachineUndecided, Internal.
-        """
-        env, managers = self._env, list_other_managers(self.state)
-        former = list_former_addresses(self.state, await env.list_addresses())
-        if (credentials := env.certificates.credentials) is None or not (managers or former):
-            return
-        machine = request_to_wire(self._identify(await env.describe()))
-        await MachineCheck(
-            env.connector,
-            env.clock,
-            env.random,
-            credentials,
-            CheckMachineRequest(machine=machine, state=state),
-            is_own=lambda address: address == self.state.advertise and address not in former,
-        ).run(managers, former)
-
-    async def check_before_unlock(self, unlock_key: str) -> None:
-        """Keep a clone's manager locked. Errors: CloneRefused."""
-        if not self._needs_machine_check:
-            return
-        with suppress(InvalidUnlockKey):  # the manager refuses a wrong key
-            await self._env.certificates.unlock(unlock_key)
-        await self._wait_for_machine_check()
 
     async def prepare_shutdown(self) -> None:
         """Let the features prepare the stop of the containers; do nothing without a session."""
@@ -264,9 +199,7 @@ class SwarmNode:
     @property
     def is_only_manager(self) -> bool:
         """Whether the node knows no manager but its own."""
-        return self._env.certificates.role is not NodeRole.WORKER and not list_other_managers(
-            self.state
-        )
+        return is_only_manager(self.state, self._env.certificates.role)
 
     @property
     def remedy(self) -> str:
@@ -282,14 +215,14 @@ class SwarmNode:
         return describe_remedy(fault, facts)
 
     def _find_fault(self) -> NodeFault | None:
-        if self._has_damaged_identity:
-            return NodeFault.IDENTITY
-        refusal = self._env.certificates.renewal_error if self._expiry_error else None
-        if isinstance(refusal, RenewalNeedsToken):
-            return NodeFault.EXPIRED
-        if self._is_refused or isinstance(refusal, Forbidden):
-            return NodeFault.REMOVED
-        return NodeFault.MANAGER_STATE if self._manager.status.has_unusable_state else None
+        certificates = self._env.certificates
+        refusal = certificates.renewal_error if certificates.is_expired else None
+        return find_fault(
+            has_damaged_identity=self._has_damaged_identity,
+            needs_join_token=isinstance(refusal, RenewalNeedsToken),
+            is_removed=self._is_removed or isinstance(refusal, Forbidden),
+            has_unusable_manager=self._manager.status.has_unusable_state,
+        )
 
     @property
     def error_message(self) -> str:
@@ -350,7 +283,7 @@ class SwarmNode:
         others = [
             manager.address for manager in self.state.managers if manager.node_id != self.node_id
         ]
-        is_refused = self._is_refused or bool(self._expiry_error)
+        is_refused = self._is_removed or bool(self._expiry_error)
         error = self._expiry_error or self._session_error
         return LinkStatus(others, error, is_refused, self._env.connector.check_port)
 
@@ -470,7 +403,7 @@ class SwarmNode:
         try:
             if not isinstance(mode, CreateSwarm):
                 await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
-            await self._wait_for_machine_check()
+            await self.clone_check.wait()
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
                 group.create_task(self._end_on_refusal(), name="swarm.refusal")
@@ -483,39 +416,14 @@ class SwarmNode:
                 raise
             raise first from errors
 
-    async def _wait_for_machine_check(self) -> None:
-        """Hold a manager back while it may be a clone's. It cannot wait for a leader to admit it.
-
-        Errors:  CloneRefused.
-        """
-        certificates = self._env.certificates
-        while self._needs_machine_check and certificates.credentials:
-            try:
-                if self.status.is_manager:
-                    await self.check_machine(MachineState.MACHINE_STATE_STARTING)
-                self._needs_machine_check = False
-            except CloneRefused as error:
-                self._on_session_lost(error)  # this ends the node, whichever task has asked
-                raise
-            except MachineUndecided as error:
-                self._session_error = error.message
-                await self._env.clock.sleep(_EVENTS_RETRY_S)
-
-    async def _watch_former_addresses(self) -> Never:
-        """Look for a second copy of the only manager, about which no other manager could know."""
-        while True:
-            await self.wait_until(
-                lambda status: (
-                    status.manager is ManagerPhase.SERVING
-                    and status.has_session
-                    and self.is_only_manager
-                )
+    async def _wait_until_leading_alone(self) -> None:
+        await self.wait_until(
+            lambda status: (
+                status.manager is ManagerPhase.SERVING
+                and status.has_session
+                and self.is_only_manager
             )
-            try:
-                await self.check_machine(MachineState.MACHINE_STATE_LEADING)
-            except CloneRefused as error:
-                self._on_session_lost(error)
-            await self._env.clock.sleep(CLONE_REPORT_INTERVAL_S)
+        )
 
     async def _end_on_refusal(self) -> Never:
         await self._changed.wait_for(lambda: self._clone_error is not None)
@@ -533,7 +441,7 @@ class SwarmNode:
             ),
             "cluster events": self._follow_events,
             "delayed writes": self.writes.run,
-            "former addresses": self._watch_former_addresses,
+            "former addresses": partial(self.clone_check.watch, self._wait_until_leading_alone),
         }
         await self._env.supervisor.run(merge_loops((self._features.loops, own_loops)))
 
@@ -642,11 +550,11 @@ class SwarmNode:
             )
 
     async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
-        await self._wait_for_machine_check()  # if the key was locked at the start
+        await self.clone_check.wait()  # if the key was locked at the start
         description = await self._features.describe(await self._env.describe())
         tls_info = self._env.certificates.tls_info()
         return msgspec.structs.replace(
-            self._identify(msgspec.structs.replace(description, TLSInfo=tls_info)),
+            self.clone_check.identify(msgspec.structs.replace(description, TLSInfo=tls_info)),
             previous_session_id=previous_session_id,
             data_path_address=self.data_path_address,
             host_networks=await self._env.host_networks(),
@@ -654,20 +562,11 @@ class SwarmNode:
             disk_mark=(mark := self._marks.current) and (mark.number, mark.time_ns),
         )
 
-    def _identify(self, description: NodeDescription) -> SessionRequest:
-        return SessionRequest(
-            description=description,
-            address=split_host_port(self.state.advertise, 0)[0],
-            manager_address=self.state.advertise,
-            boot_id=self._env.boot.id,
-            uptime_s=self._env.clock.now_s() - self._env.boot.started_s,
-        )
-
     async def _on_session_message(self, message: SessionMessage) -> None:
         # The features come first: the node must not count as joined before it enforces the policy.
         await self._features.apply_settings(message)
         is_first, self._has_session = not self._has_session, True
-        self._is_refused = False
+        self._is_removed = False
         self._membership_error = ""
         certificates = self._env.certificates
         if message.role not in {self._announced_role, certificates.role}:
@@ -707,8 +606,8 @@ class SwarmNode:
         self._is_handshake_refused = isinstance(error, ExpiredManager | RootExpired)
         if isinstance(error, CertificateExpired) and not self._env.certificates.is_expired:
             self._env.certificates.request_renewal()  # it tells the leader that the clocks differ
-        self._is_refused = isinstance(error, RemovedFromSwarm)
-        self._membership_error = error.message if self._is_refused else ""
+        self._is_removed = isinstance(error, RemovedFromSwarm)
+        self._membership_error = error.message if self._is_removed else ""
         self._changed.notify()
 
     def get_credentials(self) -> Credentials:

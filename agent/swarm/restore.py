@@ -110,7 +110,7 @@ async def _leave_unusable_swarm(env: SwarmEnv) -> None:
 
 def _check_membership(env: SwarmEnv) -> None:
     node = env.membership.node
-    if env.membership.clone is not None:
-        raise AlreadyInSwarm
+    if env.membership.clone is not None or env.membership.has_damaged_files:
+        raise AlreadyInSwarm  # as an init would, but before anything is read
     if node is not None and not (node.is_only_manager and node.status.fault is not None):
         raise AlreadyInSwarm

@@ -43,7 +43,7 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
             return
         if node.status.manager is not ManagerPhase.LOCKED:
             raise get_manager_unavailable_error(node.status) or SwarmNotLocked()
-        await node.check_before_unlock(request.UnlockKey)
+        await node.clone_check.wait_before_unlock(request.UnlockKey)
         body = msgspec.json.encode(request)
         headers = [(b"content-type", b"application/json")]
         try:

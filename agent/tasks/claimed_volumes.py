@@ -109,6 +109,8 @@ async def check_claimed_volumes(
             # A stateful service without backups keeps the message of 0.3.0, for scripts.
             is_new = CLAIMS_LABEL in task.ServiceLabels or select_backup_labels(task.ServiceLabels)
             raise ClaimedVolumeMissing(source, claim, may_have_backup=bool(is_new))
+        if source not in claimed and not source.startswith("/"):  # as after a release
+            await executor.recreate_volume_directory(source)
 
 
 def needs_fresh_assignment(task: AssignedTask, state: TaskState, *, is_admitted: bool) -> bool:

@@ -44,7 +44,7 @@ from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
 from engine.rootless import host_ports
 from engine.runtime.core.mount_points import HiddenFile
-from engine.volumes.create import add_labels
+from engine.volumes.create import add_labels, recreate_directory
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts
 from engine.volumes.remove import remove_if_stray
@@ -151,6 +151,10 @@ class EngineExecutor:
     async def has_volume(self, name: str) -> bool:
         """Return whether the node, or one of its plugins, has this volume."""
         return await has_volume(self._env.volumes, name)
+
+    async def recreate_volume_directory(self, name: str) -> None:
+        """Give a volume whose directory was lost an empty one."""
+        await recreate_directory(self._env.volumes, name)
 
     def find_volume_labels(self, name: str) -> Mapping[str, str] | None:
         """Return the labels of a volume; None if the node has no record of it."""

@@ -100,6 +100,13 @@ def _validate(name: str, options: Mapping[str, str]) -> None:
         raise InvalidArgument(f"create {name}: {error.message}") from error
 
 
+async def recreate_directory(env: VolumesEnv, name: str) -> None:
+    """Give a volume with a home an empty directory, if it has lost its own. Errors: Internal."""
+    async with env.store.lock(name):
+        if (record := env.store.find(name)) is not None and record.is_local and record.is_claimed:
+            await env.disk.create(name)
+
+
 async def add_labels(env: VolumesEnv, name: str, labels: Mapping[str, str]) -> None:
     """Add or overwrite labels of a volume. Errors: NoSuchVolume."""
     async with env.store.lock(name):

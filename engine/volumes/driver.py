@@ -91,8 +91,6 @@ class LocalVolumeDriver:
 
     async def mount(self, record: VolumeRecord, container_id: str) -> Path:
         """Mount the device in the volume's options, if any."""
-        if record.is_claimed:  # if its directory was lost, a task gets here only after a release
-            await self.env.disk.create(record.name)
         await self.env.disk.mount(record.name, record.options)
         return self.env.disk.mountpoint(record.name)
 

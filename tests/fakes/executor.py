@@ -73,6 +73,9 @@ class FakeExecutor:
         """Return whether the volume has an entry in `volume_labels`."""
         return name in self.volume_labels
 
+    async def recreate_volume_directory(self, name: str) -> None:
+        """Do nothing, since these volumes have no directories."""
+
     def find_volume_labels(self, name: str) -> dict[str, str] | None:
         """Return the labels of a volume; None if the node has no record of it."""
         return self.volume_labels.get(name)

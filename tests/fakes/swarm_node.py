@@ -12,7 +12,9 @@ from agent.health import feature as health
 from agent.health.monitor import HealthMonitor
 from agent.overlay import feature as overlay
 from agent.stats import feature as stats
-from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.core.node_state import Boot
+from agent.swarm.node import SwarmNode
+from agent.swarm.node_env import NodeEnv
 from agent.tasks import feature as tasks
 from agent.tunnel import feature as tunnel
 from agent.wireguard import feature as wireguard
@@ -50,6 +52,9 @@ def create_node(
         "host_networks": no_host_networks,
         "follow_events": wait_forever,
         "on_failure": lambda _reason: None,
+        "on_refusal": lambda: None,
+        "boot": Boot(),
+        "list_addresses": lambda: asyncio.sleep(0, frozenset({state.local})),
     }
     node = SwarmNode(NodeEnv(clock=clock, **defaults | env), state)
     components, worker, sync = Components(), idle_worker(clock), idle_wireguard(clock)

@@ -356,6 +356,14 @@ REFUSED_CLONES: Final = BehaviorChange(
     is_gated=False,
     level=CompatibilityLevel.V0_6,
 )
+HELD_WITHOUT_ADDRESS: Final = BehaviorChange(
+    "a node that boots without the IP address that you gave it, unless it is the only manager",
+    "runs tasks that no other node can reach",
+    "waits for the address",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
+)
 KEPT_NEWER_COPIES: Final = _gated(
     "the standby copy and the backups of a home whose disk has gone back in time",
     "are overwritten, and expire",

@@ -217,6 +217,7 @@ def test_home_whose_directory_is_lost_gets_no_empty_one_unasked():
             return wait_for_advice(host, "status", "shop_rows is missing on this node")
 
         reboot_without_volume()
+        host.docker("run", "--rm", "-v", "shop_rows:/data", "busybox", "ls", "/data", check=False)
         assert not volume.exists()
         aside.rename(volume)
         check_recovered(host, host)

@@ -18,7 +18,8 @@ from agent.swarm.clones import follow_refusals
 from agent.swarm.core.description import build_node_description
 from agent.swarm.core.node_state import SavedNodeState
 from agent.swarm.env import SwarmEnv, SwarmMembership
-from agent.swarm.node import NodeEnv, SwarmNode
+from agent.swarm.node import SwarmNode
+from agent.swarm.node_env import NodeEnv
 from agent.swarm.ports.certificates import SourceAddress
 from agent.swarm.resume import resume
 from agent.swarm_wiring import LOOP_BACKOFF
@@ -79,6 +80,8 @@ class SimulatedDaemon:
             new_node=self._create_node,
             remove_tasks=_answer(None),
             stop_serving=self._stop_serving,
+            disown_copies=_answer(None),
+            delete_kept_logs=_answer(None),
         )
         process.create_task(self._main())
 

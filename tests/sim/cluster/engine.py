@@ -192,6 +192,9 @@ class SimulatedEngine:
     async def has_volume(self, name: str) -> bool:
         return name in self.volumes
 
+    async def recreate_volume_directory(self, name: str) -> None:
+        """Do nothing, since these volumes have no directories."""
+
     def find_volume_labels(self, name: str) -> dict[str, str] | None:
         return self.volumes[name].labels if name in self.volumes else None
 

@@ -4,7 +4,9 @@ import asyncio
 import shutil
 
 import pytest
+from msgspec.structs import replace
 
+from agent.swarm.core.node_state import AddressSources
 from agent.swarm.join import join
 from agent.swarm.leave import leave
 from skep.api.types.swarm import SwarmJoinRequest
@@ -165,6 +167,28 @@ async def test_original_that_returns_after_its_copy_has_taken_over_is_refused(cl
     assert (await read_node(cluster, node_id))["Status"]["Addr"] == copy.address
     (message,) = await read_clones(cluster)
     assert "That machine was this node before, so its data may be newer" in message
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("name", ["w1", "m2"])
+@simulated(workers=1, spec=SLOW_RAFT)
+async def test_copy_without_the_fixed_address_does_not_replace_an_original_that_is_off(
+    cluster, name
+):
+    machine = cluster[name]
+    await run_service(cluster, machine)
+    await machine.daemon.env.file.save(replace(machine.node.state, sources=AddressSources()))
+    machine.power_off()
+
+    copy = boot_clone(cluster, machine)  # the run fails if it starts a task or a manager
+    await asyncio.sleep(60)
+    assert f"no longer has the node's address {machine.address}" in copy.node.error_message
+    machine.power_on()
+
+    assert await wait_until(machine.engine.list_running, 20)
+    assert await wait_until(lambda: copy.refusal, 20)
+    (message,) = await read_clones(cluster)
+    assert f"it runs at {machine.address}, and {copy.name} at {copy.address}" in message
 
 
 @pytest.mark.slow_cases

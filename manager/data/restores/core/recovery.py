@@ -225,7 +225,8 @@ def _check_rejoined(state: State, request: GroupRequest, source: str, plan: Rest
     for copy in state.node_volumes.by(volume=source):
         node = state.nodes.get(copy.node_id)
         is_same_machine = node is not None and node.display_name == claim.hostname
-        if is_same_machine and copy.node_id != claim.node_id and copy.owner in {"", owner}:
+        is_same_volume = may_use_volume(state, owner, source, copy.owner)
+        if is_same_machine and is_same_volume and copy.node_id != claim.node_id:
             is_refused = not is_change_disabled(state, REJOINED_HOMES)
             (plan.Problems if is_refused else plan.Warnings).append(
                 f"{claim.hostname} has joined again, and has a volume {source}: `skep volume "

@@ -29,6 +29,10 @@ REMOTE = "10.0.0.1:2377"
 JOIN = SwarmJoinRequest(RemoteAddrs=["10.0.0.1"], JoinToken="SWMTKN")
 
 
+async def _do_nothing() -> None:
+    pass
+
+
 class SwarmHarness:
     """A `SwarmEnv` of fakes; the leader accepts every session."""
 
@@ -60,6 +64,9 @@ class SwarmHarness:
             describe=self._describe,
             new_node=self._new_node,
             remove_tasks=self._remove_tasks,
+            stop_serving=_do_nothing,
+            disown_copies=_do_nothing,
+            delete_kept_logs=_do_nothing,
         )
 
     async def _machine(self) -> HostInterfaces:
