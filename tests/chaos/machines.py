@@ -1,15 +1,17 @@
 """Machines whose disk can fail, whose clock can jump, and whose power can fail."""
 
 import os
+import shlex
 import signal
 import threading
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import ClassVar
 
+from engine.gateway.haproxy.process import find_binary
 from tests.chaos.disks import Disk
 from tests.integration.application.machines import Machine
-from tests.support.faketime import build_faketime_command, write_offset
+from tests.support.faketime import build_faketime_command, build_shifted_command, write_offset
 
 _REFILL_INTERVAL_S = 0.5
 
@@ -27,7 +29,17 @@ class FaultyMachine(Machine):
 
     @property
     def daemon(self):
-        return [*build_faketime_command(self.root / "clock"), *super().daemon]
+        path = f"PATH={self._wrap_haproxy()}:{os.environ['PATH']}"
+        return [*build_faketime_command(self.root / "clock"), path, *super().daemon]
+
+    def _wrap_haproxy(self):
+        """Return a folder whose HAProxy has the machine's date, by which its counts are read."""
+        script = self.root / "bin/haproxy"
+        script.parent.mkdir(exist_ok=True)
+        date = build_shifted_command(self.skipped_s) if self.skipped_s else []
+        script.write_text(f'#!/bin/sh\nexec {shlex.join([*date, find_binary()])} "$@"\n')
+        script.chmod(0o755)
+        return script.parent
 
     def set_clock(self, offset_s):
         """Set the wall clock of the daemon and the manager, relative to the cluster's true time."""

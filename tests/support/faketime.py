@@ -7,10 +7,18 @@ FAKETIME = Path(__file__).parents[2] / "build/clients/faketime/env/lib/libfaketi
 
 def build_faketime_command(clock_file):
     """Return the prefix of a command whose clock `write_offset` sets."""
+    return _build_command(FAKETIME_TIMESTAMP_FILE=clock_file, FAKETIME_CACHE_DURATION=1)
+
+
+def build_shifted_command(offset_s):
+    """Return the prefix of a command whose clock has a fixed offset."""
+    return _build_command(FAKETIME=f"{offset_s:+d}")
+
+
+def _build_command(**source):
     settings = {
         "LD_PRELOAD": FAKETIME,
-        "FAKETIME_TIMESTAMP_FILE": clock_file,
-        "FAKETIME_CACHE_DURATION": 1,
+        **source,
         "FAKETIME_DONT_FAKE_MONOTONIC": 1,
         # Otherwise timed waits return at once, and threads that wait for Python's lock spin.
         "FAKETIME_FORCE_MONOTONIC_FIX": 0,

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
+from skep.api.types.tasks import NODE_RESTARTED
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.faults import FAULTS, SHORT_FAULTS
 from tests.sim.cluster.oracle import Oracle, Rule
@@ -16,6 +17,7 @@ NAME, PORT, OLD, NEW = "catalog", 8095, "catalog:1", "catalog:2"
 _REPLICAS = 2
 _ROLLOUT = f"/services/{NAME}/rollout"
 _TIMEOUT_S = 180
+_REPORT_S = 10
 _SPEC = {
     "Name": NAME,
     "Labels": {
@@ -60,7 +62,8 @@ class Catalog:
 
     async def _check_abort(self, kind: str) -> None:
         # A longer fault of its node may hide or excuse the crash, so the canary keeps crashing.
-        for _ in range(0 if kind in SHORT_FAULTS else _TIMEOUT_S // 10):
+        is_certain = kind in SHORT_FAULTS and not await self._has_crashed_without_daemon()
+        for _ in range(0 if is_certain else _TIMEOUT_S // 10):
             if await self._wait_state("paused", "aborted") == "aborted":
                 break
             await asyncio.sleep(10)
@@ -70,6 +73,12 @@ class Catalog:
             await self._cluster.request("POST", f"{_ROLLOUT}/promote")
         if await wait_until(lambda: NEW in self._list_images(), 5):
             self._oracle.report(Rule.FAILED_CANARY_ENDS, "it runs again after a promotion")
+
+    async def _has_crashed_without_daemon(self) -> bool:
+        """Return whether a node has reported the crash as one that its own restart may explain."""
+        await asyncio.sleep(_REPORT_S)
+        tasks = await self._cluster.repeat("GET", f'/tasks?filters={{"service":["{NAME}"]}}')
+        return any(NODE_RESTARTED in task["Status"].get("Err", "") for task in tasks)
 
     async def _check_promotion(self, kind: str) -> None:
         if not await wait_until(lambda: self._is_served_by(OLD, NEW), _TIMEOUT_S):

@@ -47,6 +47,7 @@ class GroupOperator:
         self._oracle = oracle
         self._random = cluster.world.random
         self._disturbed_s = float("-inf")
+        self._skipped_ns = cluster.world.skipped_ns  # when the group was last whole
         self._may_shrink = False
         oracle.on_start[NAME], oracle.on_stop[NAME] = self._on_start, self._on_stop
 
@@ -124,6 +125,7 @@ class GroupOperator:
                 await _repeat(self._cluster.update_node, machine, Availability="active")
                 self._oracle.end_drain(machine)
             await self.wait(self.is_whole)
+            self._skipped_ns = self._cluster.world.skipped_ns
         await _repeat(self.update, build_group(NAME, "member:100"))
         await self.wait_for_image("member:100")
         await _repeat(self.update, build_single())
@@ -153,6 +155,9 @@ class GroupOperator:
         if self.is_exempt or self._cluster.world.scheduler.now_s < self._disturbed_s + _NOTICE_S:
             return
         others = self._list_running()
+        is_broken = sum(map(self._is_ready, [member, *others])) < 2
+        if is_broken and self._cluster.world.skipped_ns != self._skipped_ns:
+            return  # an update repairs a group that has been broken for days
         if member is self.group.last_primary and others:
             self._oracle.report(Rule.MEMBER_IS_SPARED, f"{member} was the primary")
         elif not self._may_shrink and sum(map(self._is_ready, others)) < 2:
