@@ -50,7 +50,8 @@ class LogForked(DamagedState):
     def __init__(self) -> None:
         super().__init__(
             "the raft log has other committed changes than the leader's, because managers went "
-            "on from an old copy of their disks. Nothing was changed"
+            "on from an old copy of their disks. Only this manager has its newer changes: to keep "
+            'them, see "When managers are lost" in docs/reference/swarm.md. Otherwise replace it'
         )
 
 

@@ -20,6 +20,7 @@ _TIMEOUT_S = 600.0
 _OPERATOR_DELAY_S = 45.0
 _CLEAN_UP_S = 30.0
 NEEDS_OPERATOR = ("update-paused",)
+_WRONG_SECRETS = "the tasks have the secrets"
 _LEADER_LOOP = "schedule"
 _FIRST_PAUSE_S, _PAUSE_GROWTH = 2.0, 1.15
 
@@ -31,7 +32,7 @@ async def wait_converged(cluster: Cluster, shop: Shop) -> None:
         if waited_s > _TIMEOUT_S:
             raise Violation(Rule.CONVERGES, difference)
         if waited_s > _OPERATOR_DELAY_S:
-            await _deploy_if_asked(cluster, shop)
+            await _deploy_if_asked(cluster, shop, difference)
         await asyncio.sleep(pause_s)
         waited_s, pause_s = waited_s + pause_s, pause_s * _PAUSE_GROWTH
 
@@ -43,11 +44,16 @@ async def wait_converged(cluster: Cluster, shop: Shop) -> None:
     cluster.world.trace.add("oracle", "converged")
 
 
-async def _deploy_if_asked(cluster: Cluster, shop: Shop) -> None:
+async def _deploy_if_asked(cluster: Cluster, shop: Shop, difference: str) -> None:
     """Act as an operator does when status reports an update that has given up."""
+    reasons = [*NEEDS_OPERATOR]
+    if shop.has_missed_deadlines:
+        reasons.append("rollback-failed")
+    if difference.startswith(_WRONG_SECRETS):  # a node's fault has failed a rotation
+        reasons.append("update-rolled-back")
     with suppress(ApiError):
         overview = await cluster.read_overview()
-        if any(finding.Reason in NEEDS_OPERATOR for finding in overview.Problems):
+        if any(finding.Reason in reasons for finding in overview.Problems):
             await shop.deploy()
 
 
@@ -132,4 +138,4 @@ def _compare_web_tasks(cluster: Cluster, shop: Shop) -> Iterator[str]:
         for machine, container in running
     }
     if len(values) > 1 or not values <= shop.secret_values:
-        yield f"the tasks have the secrets {values}, instead of one of {shop.secret_values}"
+        yield f"{_WRONG_SECRETS} {values}, instead of one of {shop.secret_values}"

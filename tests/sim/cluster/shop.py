@@ -94,7 +94,12 @@ class Shop:
         self.secret_values = {b"0"}
         self._acknowledged_values = {b"0"}
         self._cluster = cluster
-        self._releases = self._rotations = 0
+        self._releases = self._rotations = self._skipped_ns = 0
+
+    @property
+    def has_missed_deadlines(self) -> bool:
+        """Whether days were skipped since the last deploy began, which fails even its rollback."""
+        return self._cluster.world.skipped_ns != self._skipped_ns
 
     async def create_files(self) -> None:
         """Create the stack's external secret and config."""
@@ -132,11 +137,13 @@ class Shop:
     ) -> None:
         """Start to deploy a new release."""
         self._releases += 1
+        skipped_ns = self._cluster.world.skipped_ns
         image = f"{repository}:{self._releases}"
         body = {"Spec": _build_stack(image, replicas, migration_s), "Deadline": _DEADLINE_NS}
         body["Replace"] = replaces
         response = await self._cluster.request("POST", "/stacks/shop/deploy", body)
         self.images[response["Revision"]] = image
+        self._skipped_ns = skipped_ns
 
     async def roll_back(self) -> None:
         await self._cluster.request("POST", "/stacks/shop/rollback", {"Deadline": _DEADLINE_NS})

@@ -7,6 +7,7 @@ import math
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from operator import itemgetter
 
 from manager.orchestrator.core.crash_loops import STABLE_NS
 from skep.api.types.overview import Finding, FindingLevel
@@ -28,25 +29,26 @@ _LEFT_DATA = "data-left-behind"
 
 
 async def watch_status(cluster: Cluster, oracle: Oracle) -> None:
-    """Check that status has a problem whenever the application has been broken for 10 s."""
-    loop, broken_since_s = asyncio.get_running_loop(), math.inf
+    """Check that status has a problem whenever the application has had one harm for 10 s."""
+    loop, starts_s = asyncio.get_running_loop(), dict[str, float]()
 
-    async def check(since_s: float) -> None:
+    async def check(harm: str, since_s: float) -> None:
         with suppress(ApiError):
             overview = await cluster.read_overview()
-            harm = next(_iter_harms(cluster), "")
-            if harm and since_s == broken_since_s and not any(map(_may_explain, overview.Problems)):
+            has_lasted = harm in _iter_harms(cluster) and starts_s.get(harm) == since_s
+            if has_lasted and not any(map(_may_explain, overview.Problems)):
                 oracle.report(Rule.STATUS_IS_TRUE, f"{harm}; broken since {since_s:.1f}")
 
     async with asyncio.TaskGroup() as group:
         request = None
         while True:
             await asyncio.sleep(_INTERVAL_S)
-            # The harm may have begun just after the last look.
-            earliest_s = min(broken_since_s, loop.time() - _INTERVAL_S)
-            broken_since_s = earliest_s if any(_iter_harms(cluster)) else math.inf
-            if loop.time() - broken_since_s >= _NOTICE_S and (request is None or request.done()):
-                request = group.create_task(check(broken_since_s))
+            # A new harm may have begun just after the last look.
+            earliest_s = loop.time() - _INTERVAL_S
+            starts_s = {harm: starts_s.get(harm, earliest_s) for harm in _iter_harms(cluster)}
+            harm, since_s = min(starts_s.items(), key=itemgetter(1), default=("", math.inf))
+            if loop.time() - since_s >= _NOTICE_S and (request is None or request.done()):
+                request = group.create_task(check(harm, since_s))
 
 
 async def check_recovery(

@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from agent.swarm.init import init
 from manager.raft.core.stalls import STALL_S
-from tests.sim.cluster.cluster import ApiError
+from skep.api.types.swarm import SwarmInitRequest
+from tests.sim.cluster.cluster import ApiError, run_in
 from tests.sim.cluster.disk_snapshot import DiskSnapshot
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.manager_steps import list_configs, list_followers, read_term, write_config
@@ -140,12 +142,15 @@ async def test_all_managers_start_from_their_snapshots(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("prevails", [False, True])
 @simulated()
-async def test_manager_with_changes_that_the_majority_has_lost_keeps_them_and_is_named(cluster):
+async def test_manager_with_changes_that_the_majority_has_lost_keeps_them_and_is_named(
+    cluster, prevails
+):
     *old, newer = cluster.machines
     await asyncio.sleep(1)
     snapshots = [DiskSnapshot(machine) for machine in old]
-    await write_configs(cluster)
+    names = await write_configs(cluster)
     for machine in cluster.machines:
         machine.power_off()
     entries = list(newer.log_files.log.entries)
@@ -158,8 +163,13 @@ async def test_manager_with_changes_that_the_majority_has_lost_keeps_them_and_is
 
     assert newer.log_files.log.entries == entries
     assert "other committed changes" in (await list_problems(cluster))["manager-stopped"]
-    await demote_and_promote(cluster, newer)
-    await wait_for_configs(cluster, newer, [])
+    if prevails:
+        request = SwarmInitRequest(ForceNewCluster=True)
+        await run_in(newer.daemon.process, init(newer.daemon.env, request))
+        assert await wait_until(lambda: cluster.list_managers() == [newer], 60)
+    for machine in old if prevails else [newer]:
+        await demote_and_promote(cluster, machine)
+    await wait_for_configs(cluster, newer, names if prevails else [])
 
 
 @pytest.mark.slow
