@@ -355,7 +355,10 @@ class ServiceDraft:
         own_side = [task for task in serving if self.service_for(task) is version]
         if any(map(is_replaced, own_side)):
             return build_baseline(version.spec, own_side)
-        if any(map(is_replaced, serving)):
+        # An abort stops a few global canaries at once, so they no longer serve when replaced.
+        aborted = sorted(tasks, key=task_order) if self.view.aborted_ns and serving else []
+        last_tasks = {get_slot_key(task): task for task in aborted}.values()
+        if any(map(is_replaced, (*serving, *last_tasks))):
             return build_baseline(version.spec, serving)
         if not self.view.guards_stop_first:
             return None

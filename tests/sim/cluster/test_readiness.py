@@ -442,3 +442,24 @@ async def test_release_that_breaks_its_page_off_keeps_the_old_tasks(cluster, def
     reason = await deploy(cluster, defaults=defaults, TRUNCATES=1)
 
     assert ("no complete HTTP response" in reason, cluster.list_running() == tasks) == (fails,) * 2
+
+
+@simulated(managers=1, workers=3)
+async def test_task_that_takes_an_aborted_global_canarys_node_waits_until_it_listens(cluster):
+    labels = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
+
+    def build_spec(version):
+        service = build_service(labels=labels, order="start-first", OPENS_AFTER=3, VERSION=version)
+        return service | {"Mode": {"Global": {}}}
+
+    await cluster.request("POST", "/services/create", build_spec(1))
+    await asyncio.sleep(45)
+    await update(cluster, "site_web", TaskTemplate=build_spec(2)["TaskTemplate"])
+    await asyncio.sleep(20)
+    assert (await cluster.request("GET", "/services/site_web/rollout"))["State"] == "paused"
+
+    async with without_outage(cluster):
+        await cluster.request("POST", "/services/site_web/rollout/abort")
+        await asyncio.sleep(20)
+
+    assert [c.variables["VERSION"] for _, c in cluster.list_running("site_web")] == ["1"] * 4
