@@ -83,8 +83,9 @@ async def bootstrap(
     if options.join and not await state.has_log():
         unlock_key = None
         if not state.keys.is_open:
-            credentials = await state.unencrypted_credentials()
-            unlock_key = await fetch_unlock_key(credentials, options.join, prepare_channels, clock)
+            unlock_key = await fetch_unlock_key(
+                state.unencrypted_credentials, options.join, prepare_channels, clock
+            )
         return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
         if not await state.is_locked():

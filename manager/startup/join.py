@@ -12,6 +12,7 @@ from manager.server.membership_client import MembershipClient
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from skep.api.errors import Expired, Unavailable
 from skep.pki.channels import Credentials
+from skep.pki.errors import CertificateExpired
 from skep.pki.manager_channel import PrepareChannels, open_manager_channel
 from skep.pki.tokens import parse_unlock_key
 from skep.process.backoff import Backoff
@@ -28,7 +29,7 @@ _TIMEOUT_S = 3.0
 
 
 async def fetch_unlock_key(
-    credentials: Credentials,
+    load_credentials: Callable[[], Awaitable[Credentials]],
     managers: Sequence[str],
     prepare_channels: PrepareChannels,
     clock: Clock,
@@ -40,6 +41,7 @@ async def fetch_unlock_key(
     """
 
     async def attempt(address: str) -> bytes | None:
+        credentials = await load_credentials()
         async with open_manager_channel(address, credentials, prepare_channels) as channel:
             response = await Stub(channel, "skep.v1.CA").GetUnlockKey(
                 GetUnlockKeyRequest(), timeout=_TIMEOUT_S
@@ -80,14 +82,15 @@ async def _retry_on_any_manager(
 ) -> T:
     """Try the managers in turn, with a back-off between rounds; return the first result.
 
-    Some managers may be gone permanently. `attempt` may add managers to the list.
+    Some managers may be gone permanently. `attempt` may add managers to the list. The daemon
+    renews an expired certificate meanwhile.
     """
     failed_rounds = 0
     while True:
         for address in managers:
             try:
                 return await attempt(address)
-            except (Unavailable, Expired) as error:
+            except (Unavailable, Expired, CertificateExpired) as error:
                 log.info(log_event, through=address, reason=error.message)
         failed_rounds += 1
         await clock.sleep(_BACKOFF.delay_s(failed_rounds, _FIXED_JITTER))
