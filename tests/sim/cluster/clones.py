@@ -110,8 +110,10 @@ async def _wait_for_status(
     words = f"at {machine.address},", f"at {copy.address} "
     while True:
         with suppress(ApiError):
-            findings = await list_findings(cluster, "node-cloned")
-            if is_named == any(all(word in f.Message for word in words) for f in findings):
+            overview = await cluster.read_overview(cluster.leader)
+            messages = (f.Message for f in overview.Problems if f.Reason == "node-cloned")
+            has_words = any(all(word in message for word in words) for message in messages)
+            if has_words == is_named and not overview.IsStale:
                 return
         await asyncio.sleep(3)
 

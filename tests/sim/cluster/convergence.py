@@ -20,6 +20,7 @@ _TIMEOUT_S = 600.0
 _OPERATOR_DELAY_S = 45.0
 _CLEAN_UP_S = 30.0
 NEEDS_OPERATOR = ("update-paused",)
+MISSED_DEADLINES = "rollback-failed"
 _WRONG_SECRETS = "the tasks have the secrets"
 _LEADER_LOOP = "schedule"
 _FIRST_PAUSE_S, _PAUSE_GROWTH = 2.0, 1.15
@@ -48,7 +49,7 @@ async def _deploy_if_asked(cluster: Cluster, shop: Shop, difference: str) -> Non
     """Act as an operator does when status reports an update that has given up."""
     reasons = [*NEEDS_OPERATOR]
     if shop.has_missed_deadlines:
-        reasons.append("rollback-failed")
+        reasons.append(MISSED_DEADLINES)
     if difference.startswith(_WRONG_SECRETS):  # a node's fault has failed a rotation
         reasons.append("update-rolled-back")
     with suppress(ApiError):

@@ -92,7 +92,7 @@ class Oracle:
         self._drain_ends_s: dict[Machine, float] = {}
         self._rules = rules
         self._suspended = set(_TEMPORARY_RULES)
-        self._last_writers: dict[str, tuple[Machine, Container]] = {}
+        self._writers: dict[str, list[tuple[Machine, Container]]] = {}
         for machine in cluster.machines:
             machine.on_container_change = self._on_container_change
             machine.on_failure = self._on_failure
@@ -123,6 +123,12 @@ class Oracle:
             container in self._drained_containers
             and self._cluster.world.scheduler.now_s < self._drain_ends_s[machine]
         )
+
+    def separate_writer(self, service: str) -> None:
+        """Accept a plan's warning of an empty volume. It may arrive after the task has started."""
+        self.separate_writers.add(service)
+        for writers in self._writers.values():
+            writers[:] = [(m, c) for m, c in writers if not (c.service == service and c.is_running)]
 
     def _on_failure(self, machine: Machine, failure: str) -> None:
         if machine.disk.last_fault_s < self._cluster.world.scheduler.now_s - _NOTICE_S:
@@ -160,7 +166,8 @@ class Oracle:
             self.report(Rule.PERMITTED_WRITERS, f"{writers} write to {volume} on {machine}")
 
     def _record_write(self, machine: Machine, container: Container, volume: str) -> None:
-        last_machine, last_writer = self._last_writers.get(volume, (machine, container))
+        writers = self._writers.setdefault(volume, [])
+        last_machine, last_writer = writers[-1] if writers else (machine, container)
         if last_machine is not machine:
             details = f"{container} runs on {machine}, but {last_writer} wrote on {last_machine}"
             if container.service == DATABASE:
@@ -172,7 +179,7 @@ class Oracle:
                 and not self._is_drained(last_machine, last_writer)
             ):
                 self.report(Rule.RESTART_KEEPS_DATA, details)
-        self._last_writers[volume] = machine, container
+        writers.append((machine, container))
 
     def _only_restarts(self, machine: Machine) -> bool:
         """Return whether a machine's daemon restarts, and no outage moves its tasks."""

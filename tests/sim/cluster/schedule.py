@@ -234,7 +234,10 @@ class Schedule:
             await self._repeat_until_done(machine := self._drained.pop(), Availability="active")
             self._oracle.end_drain(machine)
         await check_recovery(
-            self._cluster, self._oracle, has_broken_release=self._has_broken_release
+            self._cluster,
+            self._oracle,
+            has_broken_release=self._has_broken_release,
+            has_missed_deadlines=self._shop.has_missed_deadlines,
         )
         self._has_broken_release = False
         await self._wait_converged()
@@ -278,7 +281,7 @@ class Schedule:
             with suppress(ApiError):
                 plan = await mistake(self._cluster)
                 if plan and warns_of_empty_volume(plan):
-                    self._oracle.separate_writers.add(STAGING)
+                    self._oracle.separate_writer(STAGING)
 
     async def _drain(self) -> None:
         machine = self._random.choice(self._cluster.machines)

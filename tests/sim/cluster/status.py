@@ -12,7 +12,7 @@ from operator import itemgetter
 from manager.orchestrator.core.crash_loops import STABLE_NS
 from skep.api.types.overview import Finding, FindingLevel
 from tests.sim.cluster.cluster import ApiError, Cluster
-from tests.sim.cluster.convergence import NEEDS_OPERATOR
+from tests.sim.cluster.convergence import MISSED_DEADLINES, NEEDS_OPERATOR
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.oracle import Oracle, Rule
 from tests.sim.cluster.shop import BATCHES, CACHE, DATABASE, PORT, WEB
@@ -52,7 +52,11 @@ async def watch_status(cluster: Cluster, oracle: Oracle) -> None:
 
 
 async def check_recovery(
-    cluster: Cluster, oracle: Oracle, *, has_broken_release: bool = False
+    cluster: Cluster,
+    oracle: Oracle,
+    *,
+    has_broken_release: bool = False,
+    has_missed_deadlines: bool = False,
 ) -> None:
     """Check that status has no present problem 30 s from now. Call it when the faults end.
 
@@ -71,7 +75,7 @@ async def check_recovery(
         problems = [p for p in problems if not (has_broken_release and p.Name in (WEB, "shop"))]
         for problem in problems:
             cluster.world.trace.add("oracle", LATE_EVENT, f"{problem.Level} {problem.Reason}")
-        lasting = (*NEEDS_OPERATOR, _LEFT_DATA)
+        lasting = (*NEEDS_OPERATOR, _LEFT_DATA, *[MISSED_DEADLINES] * has_missed_deadlines)
         problems = [p for p in problems if not (_is_record(p) or p.Reason in lasting)]
         if {problem.Reason for problem in problems} != {"crash-loop"}:
             break
