@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from dataclasses import dataclass
 
 import pytest
 
+from skep.api.types.access import AccessPolicy, Grant
 from tests.integration.application.machines import Machine
+from tests.integration.cluster.access import (
+    add_tls_ports,
+    apply_policy,
+    create_token,
+    request_over_tls,
+)
 from tests.integration.cluster.autolock import parse_unlock_key, unlock
-from tests.integration.cluster.homed_service import add_data, check_recovered
+from tests.integration.cluster.homed_service import add_data, check_recovered, get_container
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.remedies import follow, wait_for_advice
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_managers
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.faketime import FAKETIME, build_faketime_command, write_offset
+from tests.support.postgres_server import run_postgres
+from tests.support.vault_server import run_vault
+from tests.support.vault_setup import trust_cluster
 from tests.support.waiting import wait_until
 
 pytestmark = [
@@ -128,3 +140,73 @@ def test_cluster_returns_once_its_expired_root_is_renewed(tmp_path):
 
         check_recovered(first, worker)
         assert list_ids(hosts) == node_ids
+
+
+def test_task_gets_a_new_lease_and_identity_token_after_a_year():
+    with (
+        hosts_on_a_lan(2, DatedMachine) as hosts,
+        run_vault(hosts[0].network) as vault,
+        run_postgres(hosts[0].network) as postgres,
+    ):
+        manager, worker = hosts
+        create_swarm(hosts, managers=1)
+        load_busybox(hosts)
+        postgres.add_to_vault(vault, "shop", default_ttl="1h")
+        manager.skep("cluster", "label", f"skep.vault.address={vault.address}")
+        keys = manager.skep("identity", "keys", "--format", "pem")
+        policy = 'path "database/creds/shop" { capabilities = ["read"] }'
+        # Vault's clock cannot be set back, so at first it must accept last year's tokens.
+        trust_cluster(vault, keys, task_policy=policy, clock_skew_leeway=400 * DAY_S)
+        labels = ("mode=leased", "path=database/creds/shop", "field=username")
+        flags = [f"--label=skep.vault.{label}" for label in labels]
+        manager.docker("secret", "create", "--driver=vault", *flags, "user")
+        flags = ["--secret=user", "--label=skep.identity.audience=vault", "--no-resolve-image"]
+        flags.append(f"--constraint=node.hostname=={worker.hostname}")
+        create_service(manager, "db", *flags, "busybox", "sleep", "1000")
+        wait_for_tasks(manager, "db", 1)
+
+        def read(path):
+            container = get_container(worker) or "db"
+            return worker.docker("exec", container, "cat", path, check=False).stdout
+
+        old_user = read("/run/secrets/user")
+        assert postgres.list_vault_users() == [old_user]
+
+        switch_off_until_today(hosts)
+        vault.write("sys/leases/revoke-prefix/auth/jwt/login", sync=True)
+        wait_until(lambda: not postgres.list_vault_users(), "the lease to end", 60)
+        trust_cluster(vault, keys, task_policy=policy, clock_skew_leeway=1)
+        start_all(hosts)
+
+        wait_until(lambda: read("/run/secrets/user") not in ("", old_user), "a new lease", 120)
+        assert postgres.list_vault_users() == [read("/run/secrets/user")]
+        login = vault.write("auth/jwt/login", role="skep-task", jwt=read("/run/identity/token"))
+        assert login["auth"]["metadata"]["service"] == "db"
+
+
+def test_user_needs_a_new_token_after_a_year_and_the_audit_log_stays():
+    with hosts_on_a_lan(1, DatedMachine) as hosts:
+        [manager] = hosts
+        add_tls_ports(hosts)
+        create_swarm(hosts, managers=1)
+        apply_policy(manager, AccessPolicy(Grants=[Grant(User="ops", Role="admin", Scope="*")]))
+        manager.skep("user", "create", "ops")
+        old_token = create_token(manager, "ops")
+
+        def create_config(name, token):
+            spec, headers = {"Name": name, "Data": "YQ=="}, {"Authorization": f"Bearer {token}"}
+            return request_over_tls(manager, "POST", "/configs/create", spec, headers=headers)[0]
+
+        assert create_config("before", old_token) == 201
+
+        switch_off_until_today(hosts)
+        start_all(hosts)
+        wait_for_managers(manager, 1)
+
+        assert create_config("refused", old_token) == 401
+        assert create_config("after", create_token(manager, "ops")) == 201
+        records = manager.skep("audit", "--user=ops", "--since=9600h", "--format=json")
+        assert [json.loads(record)["Object"] for record in records.splitlines()] == [
+            "before",
+            "after",
+        ]
