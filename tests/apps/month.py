@@ -11,6 +11,7 @@ from tests.apps.images import BROKEN
 from tests.apps.judge import StepEndedError
 from tests.apps.site import RequestError
 from tests.apps.user import User
+from tests.support.schedules import postpone_schedules
 from tests.support.waiting import wait_until
 
 STEPS = []
@@ -55,6 +56,8 @@ def has_canary(application):
 def first_deploy(month):
     site = month.user.site
     month.succeed(f"skep init --domain {site.host} --write")
+    compose = month.project.folder / "compose.yaml"
+    compose.write_text(postpone_schedules(compose.read_text()))
     deadline = month.application.first_deadline
     month.succeed(f"skep deploy --deadline {deadline}" if deadline else "skep deploy")
     _wait_for_certificate(site)

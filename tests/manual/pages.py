@@ -18,6 +18,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.schedules import postpone_schedules
+
 ROOT = Path(__file__).parents[2]
 PAGES = {
     page.name: page
@@ -83,10 +85,10 @@ def example(page: str, name: str, replace: Mapping[str, str] | None = None) -> s
     """Return the text of a named block.
 
     `replace` fills in the values that a reader must fill in too, such as an address, or shortens a
-    wait. Each of its keys must occur in the block.
+    wait. Each of its keys must occur in the block. Nightly and hourly schedules are postponed.
     """
     [text] = [block.text for block in read_blocks(page) if block.name == name]
     for old, new in (replace or {}).items():
         assert old in text, f"{page}, example {name} does not contain {old!r}"
         text = text.replace(old, new)
-    return text
+    return postpone_schedules(text)

@@ -16,6 +16,7 @@ from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.s3_server import run_s3
+from tests.support.schedules import POSTPONE_SCHEDULES
 from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.timeout(400)]
@@ -279,7 +280,7 @@ def test_health_check_and_backup_of_skep_init_work(swarm, name):
     stack, file = f"init-{name}", shell.home(manager) / "compose.yaml"
     file.write_text(yaml.safe_dump(compose | {"name": stack, "services": {"db": db}}))
 
-    shell.run(manager, "skep init --write; skep deploy", timeout_s=200)
+    shell.run(manager, f"skep init --write; {POSTPONE_SCHEDULES}; skep deploy", timeout_s=200)
 
     assert "(healthy)" in manager.docker("ps", f"--filter=name={stack}_db").stdout
     manager.docker("exec", find_container(manager, stack), "sh", "-c", client, "sh", create)

@@ -19,8 +19,6 @@ COMMANDS = {
     "db:1": "echo open >/data/state; trap 'echo closed >/data/state; exit' TERM; sleep 9999 & wait",
     "web:1": "echo photo >/uploads/1; trap exit TERM; sleep 9999 & wait",
 }
-# A scheduled backup would refuse a test's own, if the test ran at the full hour.
-RARE_SCHEDULES = dict.fromkeys(("@hourly", "0 3 * * *"), "@yearly")
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +33,7 @@ def manager(swarm):
         address = {"https://s3.example.com": s3.url}
         shell.run(manager, keys + example("back-up-data.md", "repository", address))
         (shell.home(manager) / "compose.yaml").write_text(
-            example("back-up-data.md", "compose.yaml", RARE_SCHEDULES)
+            example("back-up-data.md", "compose.yaml")
         )
         manager.s3 = s3
         shell.run(manager, example("back-up-data.md", "back-up"))

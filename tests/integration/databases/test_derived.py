@@ -12,12 +12,14 @@ from tests.integration.databases.official import make_image
 from tests.integration.node.images import docker_archive
 from tests.manual.conftest import needs_hosts, swarm
 from tests.manual.project import Project
+from tests.support.schedules import POSTPONE_SCHEDULES
 
 __all__ = ["swarm"]
 
 pytestmark = [needs_hosts, pytest.mark.timeout(400)]
 
 HOSTS = 1
+DEPLOY = f"skep init --write; {POSTPONE_SCHEDULES}; skep deploy"
 PSQL = "psql -U postgres -XAtqc"
 AS_APP = "env MYSQL_PWD=of-app"
 IS_TEMPLATE = "datistemplate AND datname = 'template_places'"
@@ -100,7 +102,7 @@ def check_load(project, name, command, stack):
 @pytest.mark.parametrize("name", NAMES)
 def test_restore_brings_the_rows_back(manager, name):
     with prepare(manager, name, name) as project:
-        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"{DEPLOY}; skep exec db {IMAGES[name].write}")
         project.run(f"skep volume backup {name}_rows")
 
         check_load(project, name, f"skep volume restore {name}_rows --replace", name)
@@ -111,7 +113,7 @@ def test_restore_works_if_the_service_repeats_the_images_command(manager, name):
     dockerfile = (Path(__file__).parent / "derived" / name / "Dockerfile").read_text()
     command, stack = json.loads(dockerfile.rpartition("\nCMD ")[2]), f"repeated-{name}"
     with prepare(manager, name, stack, command=command) as project:
-        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"{DEPLOY}; skep exec db {IMAGES[name].write}")
         project.run(f"skep volume backup {stack}_rows")
 
         check_load(project, name, f"skep volume restore {stack}_rows --replace", stack)
@@ -127,7 +129,7 @@ def test_trial_and_restore_name_the_damage_of_a_dump(manager):
     }
     more = "CREATE TABLE spare (n int); CREATE ROLE app; ALTER ROLE app SET work_mem = 999"
     with prepare(manager, name, stack) as project:
-        project.run(f"skep init --write; skep deploy; skep exec db {CREATE} -c '{more}'")
+        project.run(f"{DEPLOY}; skep exec db {CREATE} -c '{more}'")
         backup, trial = f"skep volume backup {stack}_rows", f"skep volume trial {stack}_rows 2>&1"
         assert f"{stack}_rows was compared" in project.run(f"{backup}; {trial}")
 
@@ -146,7 +148,7 @@ def test_trial_and_restore_name_the_damage_of_a_dump(manager):
 def test_image_with_its_own_entrypoint_stops_for_its_backup(manager):
     name = "redis-entrypoint"
     with prepare(manager, name, name) as project:
-        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"{DEPLOY}; skep exec db {IMAGES[name].write}")
         project.run(f"skep volume backup {name}_rows")
 
         assert "a stop for each backup" in project.run("skep plan --all-notes 2>&1")
@@ -157,7 +159,7 @@ def test_image_with_its_own_entrypoint_stops_for_its_backup(manager):
 def test_data_copy_has_the_rows(manager, name):
     source, copy = f"source-{name}", f"copy-{name}"
     with prepare(manager, name, source) as project:
-        project.run(f"skep init --write; skep deploy; skep exec db {IMAGES[name].write}")
+        project.run(f"{DEPLOY}; skep exec db {IMAGES[name].write}")
 
         try:
             command = f"skep deploy --stack {copy} --data-from {source} --clean-with none"
