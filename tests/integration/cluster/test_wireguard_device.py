@@ -264,11 +264,23 @@ def test_taken_port_is_named_and_removal_leaves_nothing(nodes):
     wait_until(lambda: home.call("list_problems") == [], "the keeper's next attempt")
 
 
-def test_damaged_configuration_fails_closed(nodes):
+def test_damaged_configuration_is_restored_from_its_copy(nodes):
+    *_, home, _ = nodes
+    config = home.call("config")
+    home.crash()
+    (home.root / "data/wireguard/config.json").write_text("{")
+
+    home.start()
+
+    assert (home.call("config"), home.call("list_problems")) == (config, [])
+
+
+def test_damaged_configuration_with_a_damaged_copy_fails_closed(nodes):
     *_, home, _ = nodes
     home.crash()
     home.run("sh", "-c", "ip rule delete priority 251; ip rule delete priority 252")
-    (home.root / "data/wireguard/config.json").write_text("{")
+    for name in ("config.json", "config.json.copy"):
+        (home.root / "data/wireguard" / name).write_text("{")
 
     home.start()
 
