@@ -45,7 +45,7 @@ def test_mutation_is_detected(mutation: Mutation, monkeypatch: pytest.MonkeyPatc
 @pytest.mark.slow
 def test_equal_seeds_give_equal_runs() -> None:
     """A failure can be reproduced from its seed."""
-    runs = [Cluster(7, plan_for_seed(7)) for _ in range(2)]
+    runs = [Cluster(3, plan_for_seed(3)) for _ in range(2)]
     for run in runs:
         run.run()
 

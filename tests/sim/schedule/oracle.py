@@ -48,6 +48,7 @@ class Oracle:
         self._votes: dict[tuple[int, int], int] = {}
         self._terms: dict[int, int] = {}
         self._forgettable_terms: dict[int, int] = {}
+        self._confirmed: dict[tuple[int, int], int] = {}
         self.acknowledged: set[bytes] = set()
 
     @property
@@ -72,13 +73,21 @@ class Oracle:
         self._confs[index] = conf
 
     def record_sent(self, message: Message) -> None:
-        """Record the term and vote that a message commits its sender to, even across a crash."""
+        """Record the term, vote and entries that a message commits its sender to."""
         if message.kind not in _BINDING:
             return
         sender, term = message.sender, message.term
         self._terms[sender] = max(term, self._terms.get(sender, 0))
         if message.kind is MessageKind.VOTE_REPLY and not message.reject:
             self._vote(sender, term, message.to)
+        elif message.kind is MessageKind.APPEND_REPLY and not message.reject:
+            self._confirmed[sender, term] = max(
+                message.index, self._confirmed.get((sender, term), 0)
+            )
+        elif message.kind is MessageKind.HEARTBEAT:
+            # A follower would take a higher index for a sign that it has lost entries.
+            rule = f"{sender} tells {message.to} to commit the unconfirmed entry {message.commit}"
+            _require(message.commit <= self._confirmed.get((message.to, term), 0), rule)
 
     def record_old_disk(self, member: int) -> None:
         """Let a member forget its terms and votes so far. It must still not vote twice."""
