@@ -87,6 +87,7 @@ class CopiedStack:
 
     async def settle(self, stack="pr") -> str:
         """Wait for the end of a deploy; return why it has failed."""
+        status = f"stack {stack} was never found"
         for _ in range(900):
             await asyncio.sleep(1)
             with suppress(ApiError):

@@ -219,7 +219,9 @@ def test_deploy_after_any_faults_ends_on_a_cleaned_copy(seed):
             await asyncio.sleep(random.uniform(0, 8))
             await FAULTS[name](cluster, random.choice(cluster.machines), random.uniform(1, 40))
         await asyncio.sleep(60)
-        await stack.settle()
+        # A failed first deploy leaves an empty stack, which is forgotten if a fault skips days.
+        if any(listed["Name"] == "pr" for listed in await cluster.request("GET", "/stacks")):
+            await stack.settle()
 
         assert await stack.deploy() == ""
 
