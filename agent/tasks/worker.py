@@ -43,6 +43,7 @@ from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.assignments_wire import assignments_from_wire
 from agent.tasks.claimed_volumes import needs_fresh_assignment
 from agent.tasks.controller import ControllerEnv, TaskController
+from agent.tasks.core.adoption import adopt_status
 from agent.tasks.core.task_step import is_terminal
 from agent.tasks.disk_monitor import DiskFailureMonitor
 from agent.tasks.log_publisher import LogPublisher
@@ -384,8 +385,7 @@ class TaskWorker:
     def _add_or_update(self, task: AssignedTask) -> None:
         runner = self._runners.get(task.ID)
         if runner is None:
-            state = max(task.Status.State, TaskState.ASSIGNED)
-            runner = self._add(task, replace(task.Status, State=state, Replication=None))
+            runner = self._add(task, adopt_status(task.Status))
         else:
             runner.update(task)
         status = self._annotate(task.ID, runner.status)

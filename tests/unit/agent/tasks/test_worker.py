@@ -287,6 +287,16 @@ async def test_task_waits_in_ready_until_desired_running(harness: WorkerHarness)
     await harness.reported(TaskState.RUNNING)
 
 
+async def test_waiting_task_without_record_runs_without_its_wait_reason(
+    harness: WorkerHarness,
+) -> None:
+    status = TaskStatus(State=TaskState.PREPARING, Err="waits for Vault")
+
+    harness.assign(replace(TASK, Status=status))
+
+    assert (await harness.reported(TaskState.RUNNING)).Err == ""
+
+
 async def test_desired_state_never_moves_backwards(harness: WorkerHarness) -> None:
     """A late message must not wake a task that was shut down."""
     harness.assign(TASK)
