@@ -96,6 +96,13 @@ class CopiedStack:
                     return status["Revision"]["Reason"]
         raise AssertionError(status)
 
+    async def is_forgotten(self) -> bool:
+        try:
+            await self._cluster.request("GET", "/stacks/pr")
+        except ApiError as error:
+            return error.status == 404
+        return False
+
     def read_volumes(self, prefix="pr_") -> dict[str, list[int]]:
         volumes = [v for m in self._cluster.machines for v in m.engine.volumes.items()]
         found = [(name, files.writes) for name, files in volumes if name.startswith(prefix)]

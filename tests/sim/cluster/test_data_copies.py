@@ -220,7 +220,7 @@ def test_deploy_after_any_faults_ends_on_a_cleaned_copy(seed):
             await FAULTS[name](cluster, random.choice(cluster.machines), random.uniform(1, 40))
         await asyncio.sleep(60)
         # A failed first deploy leaves an empty stack, which is forgotten if a fault skips days.
-        if any(listed["Name"] == "pr" for listed in await cluster.request("GET", "/stacks")):
+        if not await stack.is_forgotten():
             await stack.settle()
 
         assert await stack.deploy() == ""
