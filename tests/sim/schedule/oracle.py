@@ -73,7 +73,7 @@ class Oracle:
         self._confs[index] = conf
 
     def record_sent(self, message: Message) -> None:
-        """Record the term, vote and entries that a message commits its sender to."""
+        """Record the term, vote and entries that a message binds its sender to, and check them."""
         if message.kind not in _BINDING:
             return
         sender, term = message.sender, message.term
@@ -85,9 +85,7 @@ class Oracle:
                 message.index, self._confirmed.get((sender, term), 0)
             )
         elif message.kind is MessageKind.HEARTBEAT:
-            # A follower would take a higher index for a sign that it has lost entries.
-            rule = f"{sender} tells {message.to} to commit the unconfirmed entry {message.commit}"
-            _require(message.commit <= self._confirmed.get((message.to, term), 0), rule)
+            self._check_heartbeat(message)
 
     def record_old_disk(self, member: int) -> None:
         """Let a member forget its terms and votes so far. It must still not vote twice."""
@@ -98,6 +96,12 @@ class Oracle:
         before = self._votes.setdefault((voter, term), candidate)
         rule = f"{voter} voted for {before} and for {candidate} in term {term}"
         _require(before == candidate, rule)
+
+    def _check_heartbeat(self, heartbeat: Message) -> None:
+        # A follower would take a higher index for a sign that it has lost entries.
+        follower, commit = heartbeat.to, heartbeat.commit
+        rule = f"{heartbeat.sender} tells {follower} to commit the unconfirmed entry {commit}"
+        _require(commit <= self._confirmed.get((follower, heartbeat.term), 0), rule)
 
     def check_written(self, log: MemoryLog, entries: Sequence[Entry]) -> None:
         """Check log matching: equal index and term mean an equal entry and an equal predecessor."""
