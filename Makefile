@@ -86,12 +86,10 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
-	@packaging/client_programs.sh mysql mysql8 mariadb105 mongodb mongosh faketime
+	@packaging/client_programs.sh mysql mysql8 mariadb105 mongodb mongosh
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 NETWORK=lan|providers FAULTS=all|no-restarts|NAME,... OPERATIONS=all|NAME,...; or PostgreSQL with FAILOVERS=200 or LOAD=40
-	@packaging/system_packages.sh chaos
-	@packaging/client_programs.sh faketime
 	@$(WITH_DOCKER) SKEP_SOAK=1 SKEP_CHAOS_MINUTES=$(or $(MINUTES),20) SKEP_TEST_SEED=$(or $(SEED),1) SKEP_CHAOS_NETWORK=$(or $(NETWORK),lan) \
 		SKEP_CHAOS_FAULTS=$(or $(FAULTS),all) SKEP_CHAOS_OPERATIONS=$(or $(OPERATIONS),all) \
 		SKEP_CHAOS_FAILOVERS=$(FAILOVERS) SKEP_CHAOS_LOAD=$(LOAD) \

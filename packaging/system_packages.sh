@@ -4,7 +4,6 @@
 #   system_packages.sh cluster   also for `make cluster`
 #   system_packages.sh test      also for the tests; a missing one is only reported
 #   system_packages.sh bench     also for the benchmarks
-#   system_packages.sh chaos     also for `make test-chaos`
 #   system_packages.sh clients   also for `make test-clients`
 #   system_packages.sh dashboard only for building and linting the dashboard
 #   system_packages.sh release   only for `make release`
@@ -61,8 +60,7 @@ if [ "$purpose" = release ] || [ "$purpose" = test ]; then
     need gpg has gpg
     need gpg-agent has gpg-agent
 fi
-if [ "$purpose" = chaos ]; then
-    need e2fsprogs has mkfs.ext4
+if [ "$purpose" = test ]; then # for libfaketime
     need gcc has cc
     need libc6-dev test -e /usr/include/time.h
 fi

@@ -19,9 +19,9 @@ if command -v npm >/dev/null || [ "$(id -u)" -eq 0 ]; then packaging/dashboard_t
 if grep -qsx ID=debian /etc/os-release; then
     packaging/docker_plugins.sh >/dev/null
     packaging/other_builders.sh docker-26.1
-    packaging/client_programs.sh patroni mariadb
+    packaging/client_programs.sh patroni mariadb faketime
 else
-    leave_out "they come from Debian's archive" buildx dockerd patroni mariadb
+    leave_out "they come from Debian's archive" buildx dockerd patroni mariadb faketime
     command -v chromium >/dev/null || leave_out "it is not on PATH" chromium
 fi
 

@@ -88,6 +88,7 @@ def test_postgres_names_only_declared_settings_that_are_overridden_or_await_a_re
         wait_until(lambda: server.check() == (0, names), "the reload")
 
 
+@pytest.mark.soak
 def test_mysql_names_only_options_with_another_persisted_value(folder):
     server = Server("mysql", require_program("mysqld", "mysql"), folder)
     server.variables["MYSQL_UNIX_PORT"] = socket = str(folder / "socket")

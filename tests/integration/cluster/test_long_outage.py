@@ -32,7 +32,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.timeout(500),
-    pytest.mark.skipif(not FAKETIME.exists(), reason="packaging/client_programs.sh faketime"),
+    pytest.mark.skipif(not FAKETIME.exists(), reason="needs faketime"),
 ]
 
 DAY_S = 86_400
