@@ -36,7 +36,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import ROLLBACK_AUTHOR, record_revision
-from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.rollouts import active_rollout, is_latest_update
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
@@ -59,7 +59,7 @@ def find_working_versions(
     version = stable or service
     template = version.spec.TaskTemplate
     ids = list_secret_and_config_ids(template)
-    if not ids or service.job is not None or (stable is None and is_update_paused(service)):
+    if not ids or service.job is not None or (stable is None and _is_judged(view, service)):
         return {}
     failed = [task for task in tasks if has_failed(task) and is_try_of(version, task)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
@@ -77,6 +77,17 @@ def find_working_versions(
         view, service, replace_version_ids(template, working_versions), template
     )
     return {} if is_password else working_versions
+
+
+def _is_judged(view: View, service: Service) -> bool:
+    """Return whether a rolling update has paused or completed with a service's present versions.
+
+    Its verdict stands. A rollout's end is no verdict, since it may precede that of a rotation.
+    """
+    status, rollout = service.update_status, view.rollouts.get(service.id)
+    is_complete = status is not None and status.State == UpdateState.COMPLETED
+    is_rollout = rollout is not None and is_latest_update(service, rollout)
+    return is_update_paused(service) or (is_complete and not is_rollout)
 
 
 def is_try_of(version: Service, task: Task) -> bool:

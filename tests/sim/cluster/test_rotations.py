@@ -7,7 +7,15 @@ import pytest
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.scenarios import set_level
-from tests.sim.cluster.services import build_service, deploy, is_served, without_outage
+from tests.sim.cluster.services import (
+    build_service,
+    deploy,
+    is_served,
+    read_update_state,
+    update,
+    without_outage,
+)
+from tests.sim.cluster.world import wait_until
 
 GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "100"}
@@ -127,6 +135,34 @@ async def test_failed_rotation_brings_the_working_value_back(cluster, order, val
 
     assert (state, list_values(cluster), is_served(cluster)) == ("rolled back", [b"first"], True)
     assert (await roll_back(cluster))[0] == "done"
+
+
+@simulated(managers=1)
+async def test_failure_that_the_update_has_tolerated_does_not_undo_the_rotation(cluster):
+    await install(cluster, ports=(), replicas=3)
+    await update(cluster, "site_web", UpdateConfig={"Parallelism": 1, "MaxFailureRatio": 0.5})
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": b"second"})
+    assert await wait_until(lambda: b"second" in list_values(cluster), 30)
+
+    engine = cluster.leader.engine
+    engine.end(next(c for c in engine.list_running() if engine.read_secret(c) == b"second"), 1)
+    await asyncio.sleep(90)
+
+    assert list_values(cluster) == [b"second"] * 3
+
+
+@simulated(managers=1)
+async def test_status_reports_a_rotation_that_was_undone_during_another_update(cluster):
+    await install(cluster, replicas=3)
+    await update(cluster, "site_web", "app:2", UpdateConfig={"Parallelism": 1, "Delay": 20 * 10**9})
+    await asyncio.sleep(15)
+
+    await rotate(cluster, b"fatal")
+    await asyncio.sleep(120)
+
+    assert await read_update_state(cluster, "site_web") == "completed"
+    assert list_values(cluster) == [b"first"] * 3
+    assert [p.Reason for p in (await cluster.read_overview()).Problems] == ["update-rolled-back"]
 
 
 @simulated(managers=1)

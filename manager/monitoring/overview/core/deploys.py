@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
+from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
@@ -15,7 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.releases import name_deploy
-from manager.state.queries.revisions import revisions_of
+from manager.state.queries.revisions import ROLLBACK_AUTHOR, revisions_of
 from manager.state.queries.rollouts import (
     describe,
     describe_for_user,
@@ -46,7 +47,7 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
             command = f"skep rollout status {name}"
             yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
     elif status is not None and service.job is None:
-        yield from _check_update_status(service, status, now_ns)
+        yield from _check_update_status(view, service, status, now_ns)
 
 
 def _is_undone_by_deploy(view: View, service: Service) -> bool:
@@ -65,7 +66,9 @@ def _is_undone_by_deploy(view: View, service: Service) -> bool:
     )
 
 
-def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
+def _check_update_status(
+    view: View, service: Service, status: UpdateStatus, now_ns: int
+) -> Iterator[Finding]:
     subject = FindingSubject("service", service.spec.Name)
     ps_command = suggest_ps_command(service.spec)
     waits = list_waits(status)
@@ -82,14 +85,24 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.PROGRESS, "rolling-back", status.Message, ps_command)
     elif status.State in PAUSED_STATES and not status.CompletedAt:
         yield subject.report(Level.ERROR, "update-paused", status.Message, ps_command)
-    elif (
-        status.State == UpdateState.ROLLBACK_COMPLETED
-        and UpdateReason.ROLLED_BACK_ON_REQUEST not in parse_update_message(status.Message)
-        and is_recent(from_api_time(status.CompletedAt or ""), now_ns)
+    elif is_recent(from_api_time(status.CompletedAt or ""), now_ns) and (
+        message := _describe_automatic_rollback(view, service, status)
     ):
-        message = f"the last update was rolled back: {status.Message}"
         command = f"skep service history {subject.name}"
         yield subject.report(Level.WARNING, "update-rolled-back", message, command)
+
+
+def _describe_automatic_rollback(view: View, service: Service, status: UpdateStatus) -> str:
+    """Describe what a service's last update has undone by itself; "" if nothing."""
+    if status.State == UpdateState.ROLLBACK_COMPLETED:
+        is_requested = UpdateReason.ROLLED_BACK_ON_REQUEST in parse_update_message(status.Message)
+        return "" if is_requested else f"the last update was rolled back: {status.Message}"
+    # The update of another change completes although its rotation was undone.
+    match revisions_of(view, service.id):
+        case [*_, tried, undo] if undo.author == ROLLBACK_AUTHOR:
+            if not differs_beyond_versions(tried.spec, undo.spec):
+                return "a rotation was rolled back during the last update, since a task failed"
+    return ""
 
 
 def _report_rollout(view: View, service: Service, rollout: Rollout) -> Finding:
