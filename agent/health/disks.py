@@ -23,7 +23,7 @@ from agent.host.core.disk_space import (
     find_largest,
 )
 from skep.api.types.node_health import NodeProblem
-from skep.process.clock import Clock
+from skep.process.clock import Clock, wait_for_poll
 
 log = structlog.get_logger(__name__)
 
@@ -111,7 +111,7 @@ class DiskSpaceMonitor:
         """Check the disks until cancelled."""
         while True:
             await self.check()
-            await self._clock.sleep(_CHECK_INTERVAL_S)
+            await wait_for_poll(self._clock, _CHECK_INTERVAL_S)
 
     async def check(self) -> None:
         """Read the free space. If it is low, find the largest consumer, which can take seconds."""

@@ -11,6 +11,7 @@ from agent.health.monitor import HealthMonitor
 from agent.link.link import Link
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import ReportHealthRequest, ReportHealthResponse
+from skep.process.clock import wait_for_poll
 
 _POLL_INTERVAL_S: Final = 1.0
 _INCOMPLETE_POLL_INTERVAL_S: Final = 0.1  # `skep status` waits for the complete report
@@ -54,7 +55,7 @@ class HealthReporter:
         clock = self._link.clock
         interval_s = _INCOMPLETE_POLL_INTERVAL_S if sent.pending_check else _POLL_INTERVAL_S
         while clock.now_s() < self._repeat_at_s:
-            await clock.sleep(interval_s)
+            await wait_for_poll(clock, interval_s)
             interval_s = min(1.5 * interval_s, _POLL_INTERVAL_S)
             current = self._encode_report(), self._monitor.find_pending_check()
             if current != (sent.report, sent.pending_check):

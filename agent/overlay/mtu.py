@@ -28,7 +28,7 @@ from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
 from skep.api.errors import SkepError
 from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
-from skep.process.clock import Clock
+from skep.process.clock import Clock, wait_for_poll
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 
@@ -84,7 +84,7 @@ class MtuTracker:
             await self.update()
             if inputs == self._list_inputs():
                 await wait_first(
-                    self._clock.sleep(_POLL_INTERVAL_S),
+                    wait_for_poll(self._clock, _POLL_INTERVAL_S),
                     self._changed.wait(),
                     self._env.state.broken_paths_changed.wait(),
                     self._env.state.addressing_changed.wait(),

@@ -40,7 +40,7 @@ from skep.api.types.overlay import (
     PropagationStatus,
 )
 from skep.process.backoff import Backoff
-from skep.process.clock import Clock
+from skep.process.clock import Clock, wait_for_poll
 from skep.process.notifier import Notifier
 from skep.process.supervisor import Loops
 from skep.process.tasks import wait_first, wait_forever
@@ -460,7 +460,7 @@ class OverlaySync:
     async def _expire_flows(self) -> None:
         polls = [self._data_plane.delete_unanswered_flows] * _POLLS_PER_FLOW_AGING
         for delete_flows in cycle([*polls, self._data_plane.age_flows]):
-            await self._clock.sleep(_FLOW_POLL_S)
+            await wait_for_poll(self._clock, _FLOW_POLL_S)
             try:
                 await delete_flows()
             except SkepError as error:
@@ -479,7 +479,7 @@ class OverlaySync:
 
     async def _drop_unused_networks(self) -> None:
         while True:
-            await self._clock.sleep(_DROP_INTERVAL_S)
+            await wait_for_poll(self._clock, _DROP_INTERVAL_S)
             for network_id in sorted(self._pending_removal):
                 await self._drop(network_id)
 

@@ -27,6 +27,7 @@ from agent.swarm.node import SwarmNode
 from agent.swarm.unlock import fetch_unlock_key
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
+from skep.process.clock import wait_for_poll
 from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
@@ -49,7 +50,7 @@ async def watch_addresses(env: SwarmEnv) -> Never:
     """Check the node's addresses whenever this machine is in a swarm, until cancelled."""
     previous: frozenset[str] | None = None
     while True:
-        await env.clock.sleep(_POLL_INTERVAL_S)
+        await wait_for_poll(env.clock, _POLL_INTERVAL_S)
         if (node := env.membership.node) is None or env.membership.lock.locked():
             continue
         try:

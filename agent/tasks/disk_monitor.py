@@ -16,7 +16,7 @@ from skep.api.behavior_changes.v0_5 import SLOW_DISKS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
 from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, NodeProblem
-from skep.process.clock import Clock
+from skep.process.clock import Clock, wait_for_poll
 from skep.process.disk_probe import PROBE_INTERVAL_S, PROBE_TIMEOUT_S
 from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first
@@ -67,7 +67,8 @@ class DiskFailureMonitor:
             if needs_space:  # a crash loop must not cause a stream of large writes
                 await self._clock.sleep(PROBE_INTERVAL_S)
             else:
-                await wait_first(self._clock.sleep(PROBE_INTERVAL_S), self._check_requested.wait())
+                next_poll = wait_for_poll(self._clock, PROBE_INTERVAL_S)
+                await wait_first(next_poll, self._check_requested.wait())
 
     async def pause_until_recovered(self, link: Link) -> None:
         """Wait for a disk fault, announce it to the leader, and wait for recovery.

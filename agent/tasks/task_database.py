@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,9 +14,8 @@ from skep.api.errors import Internal, NoSpaceLeft
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
-from skep.process.disk_probe import NO_SPACE_ERRNOS, DiskProbe
+from skep.process.disk_probe import NO_SPACE_ERRNOS, PROCESS_ERRNOS, DiskProbe
 
-_PROCESS_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})  # not the disk's fault
 _TEXTS = DatabaseTexts(
     name="the node's task database",
     recovery="restart the daemon. The managers then send the node's tasks again; its images, "
@@ -86,7 +84,7 @@ class TaskDatabase:
         try:
             await self._probe.write(needs_space=needs_space)
         except OSError as error:
-            if error.errno in _PROCESS_ERRNOS:
+            if error.errno in PROCESS_ERRNOS:
                 raise
             if error.errno in NO_SPACE_ERRNOS:
                 raise NoSpaceLeft(f"cannot write to {self.probed_directory}") from error

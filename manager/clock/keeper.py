@@ -34,6 +34,7 @@ from manager.state.queries.downtimes import (
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
+from skep.process.clock import wait_for_poll
 from skep.process.notifier import Notifier
 from skep.process.supervisor import Loop
 from skep.process.tasks import wait_first
@@ -115,7 +116,7 @@ class TimeKeeper:
                 clock.step(clock.wall_offset_ns)
                 clock.observe(clock.last_entry_ns)
             await self._save()
-            await clock.sleep(_FOLLOW_INTERVAL_S)
+            await wait_for_poll(clock, _FOLLOW_INTERVAL_S)
 
     async def prepare_term(self) -> None:
         """Make the step for which the last term has ended. Errors: as `ReplicatedStore.update`."""
@@ -167,7 +168,7 @@ class TimeKeeper:
         clock, checked_schema = self._clock, 0
         offset_ns, hold_s, since_s = 0, math.inf, started_s
         while True:
-            await clock.sleep(_CHECK_INTERVAL_S)
+            await wait_for_poll(clock, _CHECK_INTERVAL_S)
             verdict = self._judge(started_s)
             if abs(clock.wall_offset_ns - offset_ns) > SECOND_NS or verdict.step_after_s != hold_s:
                 offset_ns, hold_s, since_s = (

@@ -28,6 +28,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import QuorumLoss
 from skep.api.errors import Conflict, Unavailable
 from skep.api.types.nodes import NodeRole
+from skep.process.clock import compute_poll_delay_s
 
 log = structlog.get_logger(__name__)
 
@@ -51,7 +52,9 @@ class RoleLoop:
                     while await self.reconcile():
                         pass
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(_POLL_S):
+                        async with asyncio.timeout(
+                            compute_poll_delay_s(self._store.clock, _POLL_S)
+                        ):
                             await anext(changes)
                     while changes.poll():  # the next pass covers all changes so far
                         pass

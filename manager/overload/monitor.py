@@ -16,7 +16,7 @@ from manager.reporting.metrics import Gauge
 from manager.state.core.transaction import Transaction
 from manager.state.queries.node_status import mark_overloaded
 from manager.state.replicated_store import ReplicatedStore
-from skep.process.clock import Clock
+from skep.process.clock import Clock, compute_poll_delay_s, wait_for_poll
 
 log = structlog.get_logger(__name__)
 
@@ -94,8 +94,9 @@ class LoadMonitor:
         )
 
     async def _sample(self) -> None:
-        due_s = self._clock.now_s() + _SAMPLE_INTERVAL_S
-        await self._clock.sleep(_SAMPLE_INTERVAL_S)
+        delay_s = compute_poll_delay_s(self._clock, _SAMPLE_INTERVAL_S)
+        due_s = self._clock.now_s() + delay_s
+        await self._clock.sleep(delay_s)
         now_s = self._clock.now_s()
         wait_s = max(now_s - due_s, *(queue.wait_s for queue in self._queues))
         connect_wait_s = max(self._handshake_wait_s, self.registrations.wait_s)
@@ -117,7 +118,7 @@ async def announce_overload(
             tx.nodes.update(updated)
 
     while True:
-        await clock.sleep(_ANNOUNCE_INTERVAL_S)
+        await wait_for_poll(clock, _ANNOUNCE_INTERVAL_S)
         node = store.view().nodes.get(node_id)
         if node is not None and mark_overloaded(node, meter.is_overloaded) is not node:
             await store.update(partial(change, is_overloaded=meter.is_overloaded))

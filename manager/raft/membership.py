@@ -11,7 +11,7 @@ from manager.raft.core.errors import ChangePending, ProposalDropped
 from manager.raft.core.messages import NONE, ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.raft.core.raft import Raft
 from manager.raft.core.stalls import StallDetector
-from manager.raft.core.status import PeerStatus, ProgressState
+from manager.raft.core.status import MemberStatus, PeerStatus, ProgressState
 from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderTracker
 from manager.raft.members import MemberAddress, MemberTable, RaftMember, encode_members
@@ -59,6 +59,7 @@ class MembershipManager:
         self._clock = clock
         self._settings = settings
         self._conf_change_lock = asyncio.Lock()
+        self._change_due = asyncio.Event()
         self._stalls = StallDetector()
         self._elected_s = 0.0
         self._transfer_end_s = float("-inf")
@@ -68,8 +69,11 @@ class MembershipManager:
         self._elected_s = self._clock.now_s()
 
     def record_progress(self, extension_s: float) -> None:
-        """Sample the followers' progress. `extension_s` allows for slow links."""
-        self._stalls.record(self._raft.status(), self._clock.now_s(), extension_s)
+        """Sample the followers' progress, and wake `run`. `extension_s` allows for slow links."""
+        status = self._raft.status()
+        self._stalls.record(status, self._clock.now_s(), extension_s)
+        if self._find_due_change(status):
+            self._change_due.set()
 
     @property
     def is_transferring(self) -> bool:
@@ -176,29 +180,27 @@ class MembershipManager:
     async def run(self) -> None:
         """While leader, promote caught-up learners, and commit members' new addresses."""
         while True:
-            await self._clock.sleep(_CHECK_INTERVAL_S)
-            if not self._leadership.state.is_ready_leader or self._conf_change_lock.locked():
-                continue
+            await self._change_due.wait()
+            self._change_due.clear()
             try:
-                await self._reconcile()
+                if change := self._find_due_change(self._raft.status()):
+                    await self._commit_conf_change(*change)
             except (Conflict, Unavailable) as error:
                 log.debug("raft.change_later", reason=str(error))
 
-    async def _reconcile(self) -> None:
-        status = self._raft.status()
+    def _find_due_change(
+        self, status: MemberStatus
+    ) -> tuple[ConfChangeKind, int, MemberAddress | None] | None:
+        if not self._leadership.state.is_ready_leader or self._conf_change_lock.locked():
+            return None
         for raft_id, peer in status.peers.items():
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
-                await self._commit_conf_change(ConfChangeKind.ADD_VOTER, raft_id, None)
-                return
+                return ConfChangeKind.ADD_VOTER, raft_id, None
+        addresses = self._inbound.changed_addresses() | {self._raft_id: self._local_member.address}
         for raft_id, member in self._member_table().members.items():
-            address = self._inbound.changed_addresses().get(raft_id)
-            if raft_id == self._raft_id:
-                address = self._local_member.address
-            if address is not None and address != member.address:
-                await self._commit_conf_change(
-                    ConfChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
-                )
-                return
+            if (address := addresses.get(raft_id, member.address)) != member.address:
+                return ConfChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
+        return None
 
     def _is_caught_up(self, raft_id: int, peer: PeerStatus, last_index: int) -> bool:
         return (

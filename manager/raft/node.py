@@ -39,13 +39,15 @@ from manager.raft.snapshots import SnapshotManager
 from manager.raft.storage.interface import RaftStorage, StoredLog, StoredSnapshot
 from manager.raft.transport.interface import LinkSample, RaftTransport, SnapshotNotSent
 from manager.raft.writer import LogWriter
-from skep.process.clock import Clock
-from skep.process.tasks import unwrap_group
+from skep.process.clock import Clock, wait_for_poll
+from skep.process.notifier import Notifier
+from skep.process.tasks import unwrap_group, wait_first
 
 log = structlog.get_logger(__name__)
 
 _READ_PREFIX_RANGE = 1 << 63
 _LINK_SAMPLE_S = 0.25
+_LONE_TICK_S = 1.0
 # Peers try to reconnect at least once a second.
 _BOOT_DELAY_S = 2.0
 # Peers repeat these, and the replies wait for the disk, so they would pile up while it hangs.
@@ -87,6 +89,7 @@ class RaftNode:
         self._appends = AppendBatcher(transport.send, self._raft.has_quorum_without)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
+        self._members_changed = Notifier()
         self._barriers = self._create_barriers(random_below)
         self._applier = self._create_applier()
         self._snapshots = SnapshotManager(
@@ -365,7 +368,7 @@ class RaftNode:
         """Tick the Raft core periodically; ticks missed during a process stall are skipped."""
         next_sample_s = 0.0
         while True:
-            await self._clock.sleep(self._settings.tick_s)
+            tick_s = await self._wait_for_tick()
             now_s = self._clock.now_s()
             if now_s >= next_sample_s:
                 next_sample_s = now_s + _LINK_SAMPLE_S
@@ -378,9 +381,23 @@ class RaftNode:
                 self._driver.tick()
             self._proposals.tick(now_s)
             self._barriers.tick(now_s)
-            self._disk.tick(self._settings.tick_s)
+            self._disk.tick(tick_s)
             if self._disk.is_hung:
                 self._barriers.fail_unapplied_reads()
+
+    async def _wait_for_tick(self) -> float:
+        """Wait for the next tick, and return its length.
+
+        A leader without peers sends no heartbeats and holds no elections, so its ticks are long.
+        """
+        is_alone = len(self._applier.member_table.members) == 1
+        if is_alone and self.is_leader and not self._disk.is_hung:
+            members_changed = self._members_changed.subscribe()
+            await wait_first(wait_for_poll(self._clock, _LONE_TICK_S), members_changed)
+            if members_changed.cancelled():
+                return _LONE_TICK_S
+        await self._clock.sleep(self._settings.tick_s)
+        return self._settings.tick_s
 
     def _update_timing(self) -> None:
         """Scale the timers to the RTT of the link to the leader, or else of the slowest link."""
@@ -488,6 +505,7 @@ class RaftNode:
 
     def _on_member_table(self, member_table: MemberTable) -> None:
         self.inbound.on_member_table(member_table)
+        self._members_changed.notify()
         self._is_only_voter = self._raft.status().conf.voters == (self._raft_id,)
         if self._raft_id in member_table.removed:
             self._mark_removed()

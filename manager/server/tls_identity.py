@@ -31,7 +31,7 @@ from skep.pki.manager_channel import PrepareChannels
 from skep.pki.ssl_context import create_cluster_context, load_credentials
 from skep.pki.tokens import parse_join_token
 from skep.pki.trust import TrustStore
-from skep.process.clock import Clock, read_datetime
+from skep.process.clock import Clock, compute_poll_delay_s, read_datetime
 from skep.transport.channel import Channel
 from skep.transport.listener import URGENT_PROTOCOL
 
@@ -133,8 +133,9 @@ class TlsState:
             with suppress(LaggedBehind), self._store.watch(WatchFilter(CLUSTERS)) as changes:
                 while True:
                     await self._refresh()
+                    delay_s = compute_poll_delay_s(self._store.clock, _POLL_INTERVAL_S)
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(_POLL_INTERVAL_S):
+                        async with asyncio.timeout(delay_s):
                             await anext(changes)
 
     async def _refresh(self) -> None:

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 SETTLE_S: Final = 3600.0
 """How long a jump of the wall clock must last before a node deletes anything because of it."""
 _MIN_JUMP_NS: Final = 10 * 10**9
+_EARLY_WAKE_S: Final = 0.002  # the event loop rounds its timers to milliseconds
 
 
 class Clock(Protocol):
@@ -58,6 +59,19 @@ class SteadyTime:
         if abs(epoch_ns - self._epoch_ns) <= _MIN_JUMP_NS or now_s - self._since_s >= SETTLE_S:
             self._epoch_ns = epoch_ns
         return wall_ns - epoch_ns + self._epoch_ns
+
+
+def compute_poll_delay_s(clock: Clock, interval_s: float) -> float:
+    """Return the time until the next multiple of an interval on the monotonic clock.
+
+    A process's polls then share their wake-ups, which cost an idle node more than their work.
+    """
+    return interval_s + _EARLY_WAKE_S - (clock.now_s() + _EARLY_WAKE_S) % interval_s
+
+
+async def wait_for_poll(clock: Clock, interval_s: float) -> None:
+    """Sleep until a poll is due, which is at most one interval. See `compute_poll_delay_s`."""
+    await clock.sleep(compute_poll_delay_s(clock, interval_s))
 
 
 def read_datetime(clock: Clock) -> datetime:

@@ -14,8 +14,6 @@ import struct
 import zlib
 from pathlib import Path
 
-from skep.process.disk_probe import NO_SPACE_ERRNOS
-
 _BODY = struct.Struct(">8sQ")
 _MARK = struct.Struct(">8sQL")
 _MAGIC = b"skepmark"
@@ -59,15 +57,6 @@ class CommitMark:
     def sync(self) -> None:
         """Flush the file to disk. Errors: OSError."""
         os.fsync(self._fd)
-
-    def rewrite(self, sequence: int) -> None:
-        """Write and flush the mark in place. Errors: OSError, except for a full disk."""
-        try:
-            self.write(sequence)
-            os.fdatasync(self._fd)
-        except OSError as error:
-            if error.errno not in NO_SPACE_ERRNOS:
-                raise
 
     def close(self) -> None:
         """Close and unlock the file."""

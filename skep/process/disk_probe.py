@@ -4,22 +4,68 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fcntl
+import mmap
 import os
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import IO, Final
+from typing import Final
 
 PROBE_INTERVAL_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 8.0
 """A disk that completes no write for this long is hung. Any faster disk is only slow."""
 NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+PROCESS_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})
+"""Errors of a process that has run out of resources. They say nothing about a disk."""
 
-_BLOCK_BYTES: Final = 4096
+_SECTOR_BYTES: Final = 512
 _SPACE_BYTES: Final = 1 << 20
 _SPACE_INODES: Final = 32  # a container needs about as many
+
+
+class ProbeFile:
+    """An unnamed file of one sector, which is created by the first write."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._resources = ExitStack()
+        self._fd: int | None = None
+
+    def write(self) -> None:
+        """Overwrite the sector, and sync it. Errors: OSError.
+
+        A write in place does not wait for the journal, and so not for other files' data.
+        """
+        if self._fd is None:
+            self._fd = self._open()
+        self._sector[:] = os.urandom(_SECTOR_BYTES)  # some file systems skip unchanged data
+        try:
+            os.pwrite(self._fd, self._sector, 0)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            fcntl.fcntl(self._fd, fcntl.F_SETFL, 0)  # the disk has larger sectors
+            os.pwrite(self._fd, self._sector, 0)
+        os.fdatasync(self._fd)
+
+    def close(self) -> None:
+        """Close the file. A later write opens a new one."""
+        self._fd = None
+        with suppress(OSError):
+            self._resources.close()
+
+    def _open(self) -> int:
+        with ExitStack() as stack:
+            fd = stack.enter_context(TemporaryFile(dir=self._directory)).fileno()
+            self._sector = stack.enter_context(mmap.mmap(-1, _SECTOR_BYTES))  # aligned memory
+            self._resources = stack.pop_all()
+        # The page cache would write a whole page, which is eight times as much.
+        with suppress(OSError):  # not every file system has direct I/O
+            fcntl.fcntl(fd, fcntl.F_SETFL, os.O_DIRECT)
+        return fd
 
 
 class DiskProbe:
@@ -32,11 +78,11 @@ class DiskProbe:
     def __init__(self, directories: Sequence[Path]) -> None:
         self.directory = directories[0]
         self._directories = directories
-        self._files: dict[int, IO[bytes]] = {}  # by device
+        self._files: dict[int, ProbeFile] = {}  # by device
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="disk-probe")
 
     async def write(self, *, needs_space: bool) -> None:
-        """Overwrite one block. With `needs_space`, or if a disk looks full, write new files.
+        """Overwrite one sector. With `needs_space`, or if a disk looks full, write new files.
 
         Errors:  OSError.
         """
@@ -56,7 +102,7 @@ class DiskProbe:
                     if must_fit := needs_space or _looks_full(directory):
                         _write_new_files(directory)
                     else:
-                        self._overwrite_block(directory, device)
+                        self._files.setdefault(device, ProbeFile(directory)).write()
             except FileNotFoundError:
                 continue  # the directory is created on first use
             except OSError as error:
@@ -64,18 +110,9 @@ class DiskProbe:
                     self._close()
                     raise
 
-    def _overwrite_block(self, directory: Path, device: int) -> None:
-        """Write in place, so that the sync does not wait for the journal, and other files' data."""
-        if device not in self._files:
-            self._files[device] = TemporaryFile(dir=directory)  # noqa: SIM115 - `close` closes it
-        fd = self._files[device].fileno()
-        os.pwrite(fd, os.urandom(_BLOCK_BYTES), 0)  # some file systems skip unchanged blocks
-        os.fdatasync(fd)
-
     def _close(self) -> None:
         while self._files:
-            with suppress(OSError):
-                self._files.popitem()[1].close()
+            self._files.popitem()[1].close()
 
 
 def _looks_full(directory: Path) -> bool:

@@ -36,7 +36,7 @@ from manager.reporting.traffic_verdicts import (
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.gateway import RequestCount, StatusClass
 from skep.api.types.overview import FindingLevel as Level
-from skep.process.clock import Clock
+from skep.process.clock import Clock, wait_for_poll
 from skep.process.time_slice import TimeSlice, iter_batches
 from skep.process.times import SECOND_NS
 
@@ -105,13 +105,13 @@ class AnomalyLoop:
         self._verdicts.is_warming_up = self._has_recent_requests()
         try:
             for _ in range(_WARM_UP_ROUNDS):
-                await self._clock.sleep(_INTERVAL_S)
+                await wait_for_poll(self._clock, _INTERVAL_S)
                 await self.judge_services()
         finally:
             self._verdicts.is_warming_up = False
         while True:
             for _ in range(_ROUNDS_PER_PRUNE):
-                await self._clock.sleep(_INTERVAL_S)
+                await wait_for_poll(self._clock, _INTERVAL_S)
                 await self.judge_services()
             self.prune()
 

@@ -30,6 +30,7 @@ from manager.raft.storage.interface import StoredSnapshot, WriteBatch
 from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, SNAPSHOT, STATE
 from skep.process.commit_mark import CommitMark
+from skep.process.disk_probe import NO_SPACE_ERRNOS, PROCESS_ERRNOS, ProbeFile
 
 # Every write runs these two statements, so they are precompiled for the DB-API driver.
 _DIALECT = sqlite.dialect(paramstyle="named")
@@ -68,6 +69,7 @@ class RaftFile:
         self._reader = reader
         self._codec = codec
         self._mark = mark
+        self._probe = ProbeFile(mark.path.parent)
         self._state = state
         self._wal_bytes = 0  # an estimate of the bytes written since the last checkpoint
 
@@ -90,8 +92,12 @@ class RaftFile:
         self._on_commit(state)
 
     def probe_disk(self) -> None:
-        """Make a synced write that changes nothing."""
-        self._mark.rewrite(self._state.sequence)
+        """Make a synced write beside the log. A disk that refuses it for lack of space works."""
+        try:
+            self._probe.write()
+        except OSError as error:
+            if error.errno not in NO_SPACE_ERRNOS | PROCESS_ERRNOS:
+                raise
 
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
@@ -211,6 +217,7 @@ class RaftFile:
         """Close the file, which also checkpoints the write-ahead log."""
         self._reader.close()
         self._writer.close()
+        self._probe.close()
         self._mark.close()
 
     def _checkpoint(self, connection: Connection, mode: str) -> None:
