@@ -1,8 +1,8 @@
 """`make bench-peers`: measure Skep beside Debian's dockerd in swarm mode, and beside Nomad.
 
-Each product runs on three hosts in network namespaces that have no route out of their LAN. Rounds
-alternate between the products. Prints each figure's median and range, and Skep's median divided by
-each peer's. docs/benchmarks.md explains the method.
+Each product runs on up to three hosts in network namespaces that have no route out of their LAN.
+Rounds alternate between the products. Prints each figure's median and range, and Skep's median
+divided by each peer's. docs/benchmarks.md explains the method.
 """
 
 from __future__ import annotations

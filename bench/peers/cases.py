@@ -13,6 +13,7 @@ from bench.containers.cases import seconds
 from bench.harness.memory import read_memory_mb
 from bench.harness.swarm_service import LIMIT_S
 from bench.harness.swarms import load_busybox
+from bench.peers.idle import IDLE_CASES
 from bench.peers.orchestrator import HOSTS, IMAGE, Endpoint, Orchestrator, Product
 from bench.swarm.measure import Case, Metric
 from tests.integration.cluster.gateway import Connection, host_netns
@@ -30,7 +31,7 @@ _REQUEST_TIMEOUT_S = 1.0
 
 def run_service(product: Product) -> list[float]:
     """Take one manager and two workers through the life of a service."""
-    with product.create() as cluster:
+    with product.create(HOSTS) as cluster:
         return list(_run_steps(cluster))
 
 
@@ -62,7 +63,7 @@ def _run_steps(cluster: Orchestrator) -> Iterator[float]:
 
 def kill_leader(product: Product) -> tuple[float]:
     """Kill all processes on the host of three managers' leader, and time the next write."""
-    with product.create() as cluster:
+    with product.create(HOSTS) as cluster:
         cluster.start(managers=HOSTS)
         time.sleep(_SETTLE_S)
         leader = cluster.find_leader()
@@ -77,7 +78,7 @@ def kill_leader(product: Product) -> tuple[float]:
 
 def lose_leader(product: Product) -> tuple[float]:
     """Take down the link of three managers' leader, and time its replica's answer elsewhere."""
-    with product.create() as cluster:
+    with product.create(HOSTS) as cluster:
         cluster.start(managers=HOSTS)
         cluster.wait_for_nodes()
         load_busybox(cluster.hosts, IMAGE)
@@ -203,4 +204,5 @@ CASES = [
     Case("service", _SERVICE_METRICS, run_service, rounds=2),
     Case("leader", (Metric("leader killed, next write", "s"),), kill_leader, rounds=3),
     Case("lost-leader", (Metric("leader lost, replica elsewhere", "s"),), lose_leader, rounds=2),
+    *IDLE_CASES,
 ]

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.harness.swarm_service import LIMIT_S
-from bench.peers.orchestrator import HOSTS, IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
+from bench.peers.orchestrator import IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.gateway import Connection, host_netns
 from tests.integration.cluster.host import Host
@@ -162,11 +162,11 @@ class NomadCluster:
 
 
 @contextmanager
-def create_nomad() -> Iterator[NomadCluster]:
+def create_nomad(size: int) -> Iterator[NomadCluster]:
     """Yield a Nomad cluster; on exit, remove the cgroups that its clients have created."""
     existing = _find_cgroups()
     try:
-        with hosts_on_a_lan(HOSTS, NomadHost) as hosts:
+        with hosts_on_a_lan(size, NomadHost) as hosts:
             yield NomadCluster(hosts)
     finally:
         for cgroup in sorted(_find_cgroups() - existing, reverse=True):

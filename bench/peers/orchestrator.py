@@ -61,7 +61,7 @@ class Orchestrator(Protocol):
 
 @dataclass(frozen=True)
 class Product:
-    """`create` yields a cluster on new hosts that are not started yet."""
+    """`create` yields a cluster on a number of new hosts, which are not started yet."""
 
     name: str
-    create: Callable[[], AbstractContextManager[Orchestrator]]
+    create: Callable[[int], AbstractContextManager[Orchestrator]]

@@ -12,7 +12,7 @@ from bench.harness.api import Connection
 from bench.harness.cpu_meter import cpu_meter
 from bench.harness.swarm_service import Service
 from bench.harness.swarms import Swarm, form_swarm
-from bench.peers.orchestrator import HOSTS, IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
+from bench.peers.orchestrator import IMAGE, WEB_SERVER, WRITE_TIMEOUT_S, Endpoint
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import leader_of
@@ -88,9 +88,9 @@ class SwarmCluster:
 
 
 @contextmanager
-def create_swarm(name: str, kind: type[Host]) -> Iterator[SwarmCluster]:
+def create_swarm(name: str, kind: type[Host], size: int) -> Iterator[SwarmCluster]:
     """Yield a swarm of hosts of this kind."""
-    with cpu_meter() as meter, hosts_on_a_lan(HOSTS, kind) as hosts:
+    with cpu_meter() as meter, hosts_on_a_lan(size, kind) as hosts:
         yield SwarmCluster(Swarm(name, hosts, meter))
 
 

@@ -1,7 +1,7 @@
 """`make bench-swarm`: benchmark services on Skep against Debian's dockerd.
 
 Each daemon runs a swarm of one host, then a swarm of three, all in network namespaces on this
-machine. Rounds alternate between the daemons. docs/contributing/measuring.md lists the targets.
+machine. Rounds alternate between the daemons.
 """
 
 from __future__ import annotations
