@@ -33,9 +33,9 @@ from manager.state.core.secret_references import (
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.objects.service import Service
+from manager.state.objects.service import Revision, Service
 from manager.state.objects.task import Task
-from manager.state.queries.revisions import ROLLBACK_AUTHOR, record_revision
+from manager.state.queries.revisions import ABORT_AUTHOR, ROLLBACK_AUTHOR, record_revision
 from manager.state.queries.rollouts import active_rollout, is_latest_update
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.stacks import keeps_old_behavior
@@ -59,10 +59,12 @@ def find_working_versions(
     version = stable or service
     template = version.spec.TaskTemplate
     ids = list_secret_and_config_ids(template)
-    if not ids or service.job is not None or (stable is None and _is_judged(view, service)):
+    if not ids or service.job is not None:
         return {}
     failed = [task for task in tasks if has_failed(task) and is_try_of(version, task)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
+        return {}
+    if stable is None and _is_judged(view, service):
         return {}
     must_have_run = stable is not None or has_unfinished_update(service)
     worked = _list_working_ids(version, tasks, max(map(_get_failure_ns, failed)), must_have_run)
@@ -155,6 +157,12 @@ def _is_rotation(old: Secret | Config, new: Secret | Config) -> bool:
     if not new.records or new.records[-1].cause is Cause.STACK_DEPLOY:
         return False
     return not old.records or old.records[-1].number < new.records[-1].number
+
+
+def undoes_rotation(tried: Revision, following: Revision) -> bool:
+    """Return whether Skep has undone a revision by itself, and for its versions alone."""
+    is_automatic = following.author in (ROLLBACK_AUTHOR, ABORT_AUTHOR)
+    return is_automatic and not differs_beyond_versions(tried.spec, following.spec)
 
 
 def undo_rotation(tx: Transaction, service: Service, action: UndoRotation) -> None:

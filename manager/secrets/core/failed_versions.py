@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
+from manager.orchestrator.core.dirty import has_older_versions
 from manager.orchestrator.core.draft import with_task_spec
-from manager.orchestrator.core.failed_rotations import has_failed, has_worked, list_working_ids
+from manager.orchestrator.core.failed_rotations import (
+    has_failed,
+    has_worked,
+    list_working_ids,
+    undoes_rotation,
+)
 from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.queries.revisions import ABORT_AUTHOR, ROLLBACK_AUTHOR, revisions_of
+from manager.state.queries.revisions import revisions_of
 
 
 def find_service_that_failed(tx: Transaction, version_id: str) -> Service | None:
@@ -31,8 +36,7 @@ def _was_undone(tx: Transaction, service: Service, version_id: str) -> bool:
         if references_any(undo.spec.TaskTemplate, {version_id}):
             return False
         if references_any(tried.spec.TaskTemplate, {version_id}):
-            is_undo = undo.author in (ROLLBACK_AUTHOR, ABORT_AUTHOR)
-            return is_undo and not differs_beyond_versions(tried.spec, undo.spec)
+            return undoes_rotation(tried, undo)
     return False
 
 

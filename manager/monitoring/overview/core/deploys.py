@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
-from manager.orchestrator.core.dirty import differs_beyond_versions
+from manager.orchestrator.core.failed_rotations import undoes_rotation
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
@@ -16,7 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.releases import name_deploy
-from manager.state.queries.revisions import ROLLBACK_AUTHOR, revisions_of
+from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import (
     describe,
     describe_for_user,
@@ -99,9 +99,8 @@ def _describe_automatic_rollback(view: View, service: Service, status: UpdateSta
         return "" if is_requested else f"the last update was rolled back: {status.Message}"
     # The update of another change completes although its rotation was undone.
     match revisions_of(view, service.id):
-        case [*_, tried, undo] if undo.author == ROLLBACK_AUTHOR:
-            if not differs_beyond_versions(tried.spec, undo.spec):
-                return "a rotation was rolled back during the last update, since a task failed"
+        case [*_, tried, undo] if undoes_rotation(tried, undo):
+            return "a rotation was rolled back during the last update, since a task failed"
     return ""
 
 
