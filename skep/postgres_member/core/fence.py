@@ -34,13 +34,22 @@ def may_promote(
         own = read_end(slot)
         return bool(end and end.position and own and own.position and end.position <= own.position)
 
-    if slot == former:
-        return True
+    def is_cut_off(end: LogEnd | None) -> bool:
+        return end is not None and former not in end.sources
+
+    def covers_cut_off_voters() -> bool:
+        """No voter can confirm another commit of the former primary, even if that still runs."""
+        return bool(voters) and all(
+            is_cut_off(end) and covers(end) for end in map(read_end, others)
+        )
+
+    def covers_voters() -> bool:
+        """Each acknowledged commit has reached a voter."""
+        return bool(voters) and all(map(covers, map(read_end, others)))
+
     others = [voter for voter in voters if voter != slot]
-    ends = map(read_end, others)
-    if voters and all(end and former not in end.sources and covers(end) for end in ends):
+    if slot == former or covers_cut_off_voters():
         return True
     former_end = read_end(former)
-    if former_end is None or former_end.may_commit:
-        return False
-    return covers(former_end) or bool(voters and all(covers(read_end(voter)) for voter in others))
+    has_former_stopped = former_end is not None and not former_end.may_commit
+    return has_former_stopped and (covers(former_end) or covers_voters())
