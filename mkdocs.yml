@@ -237,6 +237,7 @@ nav:
           - reference/limitations.md
       - reference/glossary.md
   - Benchmarks: benchmarks.md
+  - Other tools: comparison.md
   - Contributing:
       - Overview: source/CONTRIBUTING.md
       - contributing/architecture.md

@@ -11,6 +11,7 @@ from tests.integration.application.images import save_hub_images
 from tests.manual.conftest import needs_hosts
 from tests.manual.fresh_machine import run_on_fresh_machine
 from tests.manual.pages import example
+from tests.manual.shown_output import list_differences
 
 pytestmark = needs_hosts
 
@@ -91,6 +92,7 @@ def test_readme_takes_the_shop_from_source_to_three_nodes(tmp_path: Path) -> Non
     output = run_on_fresh_machine(example("README.md", "shop", changes), tmp_path)
 
     session = output.partition("==start")[2]
+    assert list_differences(["README.md"], example("README.md", "shop"), session) == []
     assert not re.search("warning|hazard", session, re.IGNORECASE), session
     assert sorted(re.findall(r"^\d$", session, re.MULTILINE)) == list("11111122"), session
     assert "nodes with tasks: node1 node2 node3\n" in session
