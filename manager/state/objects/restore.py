@@ -23,7 +23,7 @@ class DumpLoad(Struct, frozen=True, kw_only=True):
 
 
 class RestorePoint(Struct, frozen=True, kw_only=True):
-    """The last restore of a volume. Earlier backups and copies hold data that the user has left.
+    """The last restore of a volume. Earlier backups and copies hold the data that it replaced.
 
     copies_ns, backups_ns:  the times up to which kept copies and snapshots are outdated.
     outdated_id:            the volume's last good snapshot at that time.

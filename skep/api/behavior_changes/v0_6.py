@@ -211,7 +211,7 @@ DRAINED_SWITCHES: Final = _gated(
 )
 ORDERED_UPDATES: Final = _gated(
     "an update, rollback or rotation of a service while one of its dependencies is being updated",
-    "counts the dependency's old tasks, or does not wait",
+    "counts the dependency's old tasks, or does not wait. Only a new password is ordered",
     "waits for the dependency's new tasks. A rollout does not pass the dependency's, not even by "
     "`skep rollout complete`, and fails if the dependency is rolled back",
     affects=services(predicates.may_have_dependencies),
