@@ -19,6 +19,7 @@ from skep.api.swarm_errors import (
     CutOffManagerLeaves,
     NotInSwarm,
 )
+from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import DEMOTED_HEADER
 from skep.process.tasks import wait_first
 
@@ -51,7 +52,9 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         await node.wait_for_status()
         if not force:
             await _check_may_leave(env, node)
-        is_handed_over = force and await _request_removal(env, node)
+        is_removed = force and await _request_removal(env, node)
+        # A worker certificate also confirms the removal, and stops the manager before it responds.
+        is_handed_over = is_removed or node.status.role is NodeRole.WORKER
         node_id = node.node_id
         await node.stop()
         if not is_handed_over:

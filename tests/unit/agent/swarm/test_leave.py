@@ -11,7 +11,7 @@ from agent.swarm.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import ManagerErrorResponse, leave
-from skep.api.errors import Unsupported
+from skep.api.errors import Unavailable, Unsupported
 from skep.api.swarm_errors import CutOffManagerLeaves, NotInSwarm
 from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import DEMOTED_HEADER, SwarmInitRequest
@@ -112,3 +112,20 @@ async def test_manager_keeps_its_state_unless_the_others_have_removed_it(
     await leave(harness.env, force=True)
 
     assert (harness.file.history[-2:] == ["back up", "clear"]) == keeps_state
+
+
+async def test_manager_keeps_no_state_if_its_demotion_overtakes_the_response(
+    harness: SwarmHarness, monkeypatch
+) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.file.has_log = True
+
+    async def demote_and_exit(*_arguments):
+        harness.certificates.install(NodeRole.WORKER)
+        raise Unavailable("the local manager exited before it responded")
+
+    monkeypatch.setattr("agent.swarm.leave.fetch", demote_and_exit)
+
+    await leave(harness.env, force=True)
+
+    assert "back up" not in harness.file.history
