@@ -235,9 +235,9 @@ nav:
           - reference/compatibility.md
           - reference/docker-files.md
           - reference/limitations.md
+          - reference/comparison.md
       - reference/glossary.md
   - Benchmarks: benchmarks.md
-  - Other tools: comparison.md
   - Contributing:
       - Overview: source/CONTRIBUTING.md
       - contributing/architecture.md
