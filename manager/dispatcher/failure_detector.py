@@ -35,7 +35,7 @@ from manager.state.queries.node_status import (
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.behavior_changes.v0_5 import PLANNED_RESTARTS, STAND_INS
 from skep.api.types.nodes import NodeState
-from skep.process.clock import Clock, compute_poll_delay_s
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
@@ -215,7 +215,7 @@ class FailureDetector:
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
         is_urgent = self._reports.silent and self._list_silence_candidates()
         interval_s = _SILENCE_CHECK_INTERVAL_S if is_urgent else _CHECK_INTERVAL_S
-        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), compute_poll_delay_s(self._clock, interval_s))
+        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), interval_s)
         self._node_clock.run_for(sleep_s, self._clock.now_s())
         await self._clock.sleep(sleep_s)
 
