@@ -21,7 +21,13 @@ from tests.support.waiting import wait_until
 ROOT = Path(__file__).parents[2]
 FILES = sorted(ROOT.glob("tests/**/test_*.py"))
 _ELAPSED = re.compile(r"(monotonic|perf_counter|process_time|loop\.time)(_ns)?\(\) - ")
-_PAGES_WITHOUT_A_FEATURE = {"glossary.md", "label-syntax.md", "limitations.md", *GENERATED_PAGES}
+_PAGES_WITHOUT_A_FEATURE = {
+    "comparison.md",
+    "glossary.md",
+    "label-syntax.md",
+    "limitations.md",
+    *GENERATED_PAGES,
+}
 # The tutorial, a page for contributors, and guides.
 _FEATURES_OUTSIDE_THE_REFERENCE = {
     "ci",
