@@ -71,10 +71,10 @@ from skep.api.http import auth_routes
 from skep.api.http.app import Api
 from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
-from skep.api.types.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.cluster_networks import HostNetworks
+from skep.api.types.distribution.cluster_images import ImageQuery, ReportedImage
+from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 from skep.api.types.nodes import NodeDescription
-from skep.api.types.wireguard import WIREGUARD_BLOCK
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock, SystemClock
 from skep.process.supervisor import LoopSupervisor

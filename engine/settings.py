@@ -12,8 +12,8 @@ from engine.core.id_maps import IdMaps
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.types.containers import Ulimit
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.api.types.resources import GenericResource
-from skep.api.types.trust import TrustPolicy
 
 
 @dataclass(frozen=True, slots=True)

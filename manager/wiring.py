@@ -76,7 +76,7 @@ from manager.wireguard.loop import WireGuardLoop
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.files import DIRECTORY_NAME
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.overview import Finding
 from skep.process.clock import Clock, read_datetime
 from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file

@@ -10,28 +10,20 @@ from typing import Any
 
 from msgspec import inspect
 
-from skep.api.types import (
-    access,
-    audit,
+from skep.api.types import nodes, services
+from skep.api.types.auth import access, audit
+from skep.api.types.cluster import drain_plans, runs
+from skep.api.types.data import service_volumes, volume_listing, volume_operations
+from skep.api.types.deploys import contents, revisions, rollouts, stacks
+from skep.api.types.monitoring import (
     cluster_events,
     cluster_stats,
-    contents,
-    drain_plans,
     logs,
-    nodes,
     overview,
-    revisions,
-    rollouts,
-    runs,
-    service_volumes,
-    services,
-    stacks,
     summaries,
     traffic,
-    volume_listing,
-    volume_operations,
 )
-from skep.api.types.cluster_status import ClusterStatus
+from skep.api.types.monitoring.cluster_status import ClusterStatus
 
 TARGET = Path(__file__).parents[1] / "skep/dashboard/web/src/api/types.ts"
 

@@ -17,8 +17,9 @@ from protos.skep.v1 import identity_pb2 as identity
 from protos.skep.v1 import images_pb2 as images
 from protos.skep.v1 import logs_pb2 as logs
 from protos.skep.v1 import overlay_pb2 as overlay
-from skep.api.types import node_health, wireguard_sync
-from skep.api.types.cluster_images import (
+from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
+from skep.api.types.data.node_volumes import InventoryReply, InventoryReport
+from skep.api.types.distribution.cluster_images import (
     FailedCopy,
     ImageGrant,
     ImageQuery,
@@ -28,10 +29,14 @@ from skep.api.types.cluster_images import (
     SourceQuery,
     SourceReply,
 )
-from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery
-from skep.api.types.node_volumes import InventoryReply, InventoryReport
-from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate, WireGuardWatchRequest
+from skep.api.types.distribution.image_cleanup import ImageNeed, NeedQuery
+from skep.api.types.monitoring import node_health
+from skep.api.types.networking import wireguard_sync
+from skep.api.types.networking.wireguard_sync import (
+    WireGuardReport,
+    WireGuardUpdate,
+    WireGuardWatchRequest,
+)
 
 _EMPTY: Final = type(None)
 # For the calls that every node repeats after a time-out, which would add to a busy leader's load.

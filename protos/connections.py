@@ -7,7 +7,7 @@ how many of them were refused or got no response.
 from __future__ import annotations
 
 from protos.skep.v1 import dispatcher_pb2 as wire
-from skep.api.types.connections import ConnectionCount, ConnectionCounts
+from skep.api.types.deploys.connections import ConnectionCount, ConnectionCounts
 
 
 def to_wire(counts: ConnectionCounts | None) -> wire.ConnectionCounts | None:

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from protos.skep.v1.logs_pb2 import LogsOptions, LogsPosition
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 
 
 def to_wire(options: LogOptions) -> LogsOptions:

@@ -13,8 +13,8 @@ import msgspec
 from protos.skep.v1 import dispatcher_pb2, overlay_pb2
 from skep.api.errors import Unsupported
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
-from skep.api.types.gateway import GatewayReport, HttpRoute
-from skep.api.types.overlay import (
+from skep.api.types.networking.gateway import GatewayReport, HttpRoute
+from skep.api.types.networking.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec import DecodeError, msgpack
 
 from protos.skep.v1 import dispatcher_pb2 as wire
-from skep.api.types.traffic import MAX_REPORTS_PER_HEARTBEAT, TrafficReport
+from skep.api.types.monitoring.traffic import MAX_REPORTS_PER_HEARTBEAT, TrafficReport
 
 # Twice the size of a report with the most rows and the largest counts.
 _MAX_REPORT_BYTES = 1 << 20

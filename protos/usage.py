@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from protos.skep.v1 import dispatcher_pb2 as wire
-from skep.api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
 
 
 def to_wire(report: UsageReport | None) -> wire.UsageReport | None:

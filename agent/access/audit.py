@@ -33,7 +33,7 @@ from skep.api.audit.recorder import (
 )
 from skep.api.errors import SkepError
 from skep.api.http.query import Arguments
-from skep.api.types.audit import AuditPage
+from skep.api.types.auth.audit import AuditPage
 from skep.api.types.containers import LogConfig
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock

@@ -14,7 +14,7 @@ from skep.api.access.fields.mounts import is_bind_volume, list_volume_requiremen
 from skep.api.access.fields.networks import list_driver_requirements
 from skep.api.access.request import ObjectState, OwnedObject
 from skep.api.audit.core.change import format_references, list_entitlement_names
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 
 
 def describe_object(

@@ -27,7 +27,7 @@ from skep.api.access.documents import (
     AccessUpdate,
 )
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.access import AccessPolicy, Credential, User
+from skep.api.types.auth.access import AccessPolicy, Credential, User
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 

@@ -20,8 +20,13 @@ from protos.skep.v1.api_port_pb2 import ApiPortReportRequest, ApiPortSignRequest
 from skep.api.errors import Conflict, SkepError, Unsupported
 from skep.api.http.listeners import CannotListen
 from skep.api.labels.table.api_port import TLS_NAMES
-from skep.api.types.api_port import ApiPortOrder, ApiPortReport, ApiPortState, SignedCertificate
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.auth.api_port import (
+    ApiPortOrder,
+    ApiPortReport,
+    ApiPortState,
+    SignedCertificate,
+)
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.pki.certificates import compute_renewal_time, load_certificate, new_csr
 from skep.pki.keys import key_to_pem, new_key
 from skep.process.backoff import Backoff, RandomSource

@@ -11,7 +11,7 @@ from skep.api.errors import Conflict, NotFound
 from skep.api.http.bodies import BufferedResponse
 from skep.api.http.openapi import describe
 from skep.api.http.routing import Router
-from skep.api.types.api_port import CA_PATH
+from skep.api.types.auth.api_port import CA_PATH
 
 _MEDIA_TYPE: Final = "application/x-pem-file"
 

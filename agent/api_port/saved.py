@@ -9,7 +9,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from skep.api.types.api_port import ApiPortOrder, SignedCertificate
+from skep.api.types.auth.api_port import ApiPortOrder, SignedCertificate
 from skep.process.atomic_files import fsync_paths, replace_file
 
 log = structlog.get_logger(__name__)

@@ -16,7 +16,7 @@ from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.behavior_changes.table import CHANGES
 from skep.api.behavior_changes.v0_5 import DEFAULTS_OF_NEW_STACKS
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 
 _BY_SPECS = "and may affect the named objects, judging by their specs"
 

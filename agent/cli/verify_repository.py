@@ -12,7 +12,7 @@ from agent.data.cluster.core.choice import describe_time
 from agent.data.cluster.image_archive import ImageArchive
 from agent.data.cluster.reader import open_backup
 from skep.api.errors import Unavailable
-from skep.api.types.cluster_backups import BackupChoice, BackupImage
+from skep.api.types.data.cluster_backups import BackupChoice, BackupImage
 from skep.client.commands.cluster.repository import print_event, read_choice, read_repository_file
 from skep.client.output.terminal import print_lines
 

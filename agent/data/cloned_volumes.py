@@ -8,7 +8,7 @@ from engine.volumes import rename
 from engine.volumes.env import VolumesEnv
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.node_volumes import CLONED_COPY_KIND
+from skep.api.types.data.node_volumes import CLONED_COPY_KIND
 
 log = structlog.get_logger(__name__)
 

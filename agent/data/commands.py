@@ -19,9 +19,14 @@ from skep.api.frames import Stream
 from skep.api.ids import new_id
 from skep.api.recipes.recipe import WARNING_PREFIX
 from skep.api.script_guard import build_guarded_command
+from skep.api.types.data.volume_operations import select_last_lines
+from skep.api.types.data.volume_steps import (
+    SWITCHOVER_TIMEOUT_S,
+    FlushTask,
+    RunSwitchover,
+    StepDone,
+)
 from skep.api.types.exec import ExecCreateRequest
-from skep.api.types.volume_operations import select_last_lines
-from skep.api.types.volume_steps import SWITCHOVER_TIMEOUT_S, FlushTask, RunSwitchover, StepDone
 from skep.process.tasks import run_to_completion
 
 HOOK_TIMEOUT_S: Final = 600.0

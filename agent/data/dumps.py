@@ -12,7 +12,7 @@ from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.hooks import run_hooks
 from agent.data.safeguards.space import stop_at_reserve
 from engine.volumes.staging import create_staging
-from skep.api.types.volume_steps import DUMP_FILE, StageDump, StepDone
+from skep.api.types.data.volume_steps import DUMP_FILE, StageDump, StepDone
 from skep.process.tasks import finish_in_thread
 
 

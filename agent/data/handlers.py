@@ -18,7 +18,7 @@ from agent.data.copy.standby_target import (
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic import backup, fetch, repository
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 
 StepHandler = Callable[[DataEnv, Any, StepProgress], Awaitable[object]]
 """Takes a step and returns its result. The leader retries a step that raises `Unavailable`."""

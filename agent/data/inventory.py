@@ -10,7 +10,7 @@ from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
 from skep.api.previews import read_preview_id
-from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
+from skep.api.types.data.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:

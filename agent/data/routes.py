@@ -16,7 +16,12 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import TUNNELLED_KEY, get_principal
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.volume_steps import STEP_PATH, STEP_VERSION_PARAMETER, StepEvent, VolumeStep
+from skep.api.types.data.volume_steps import (
+    STEP_PATH,
+    STEP_VERSION_PARAMETER,
+    StepEvent,
+    VolumeStep,
+)
 
 router = Router()
 

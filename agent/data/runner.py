@@ -15,7 +15,7 @@ from agent.data.commands import get_output
 from agent.data.env import DataEnv, StepProgress
 from agent.data.handlers import StepHandler
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
-from skep.api.types.volume_steps import STEP_PROGRESS_INTERVAL_S, StepEvent, VolumeStep
+from skep.api.types.data.volume_steps import STEP_PROGRESS_INTERVAL_S, StepEvent, VolumeStep
 from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 import structlog
 
 from skep.api.errors import SkepError
-from skep.api.types.node_volumes import ReportedVolume, VolumeStorage
-from skep.api.types.volume_listing import MeasuredVolume
+from skep.api.types.data.node_volumes import ReportedVolume, VolumeStorage
+from skep.api.types.data.volume_listing import MeasuredVolume
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

@@ -11,7 +11,7 @@ from agent.data.env import DataEnv, StepProgress
 from agent.data.safeguards.mounts import check_after_stop, check_before_stop
 from engine.volumes import rename, staging
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CheckInstall,
     CreateStaging,
     DiscardStaging,

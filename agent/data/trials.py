@@ -11,7 +11,7 @@ from agent.data.env import DataEnv, StepProgress
 from engine.containers.core.health import HealthStatus
 from engine.containers.record import ContainerRecord
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import ExaminedTask, ExamineTask, MeasureMemory
+from skep.api.types.data.volume_steps import ExaminedTask, ExamineTask, MeasureMemory
 
 _SETTLE_S: Final = 10.0
 """How long a server without a health check must run. It is also the pause between queries."""

@@ -8,7 +8,7 @@ from typing import Final, Never
 
 from agent.databases.passwords import RunScript
 from skep.api.recipes.recipe import TRY_AGAIN
-from skep.api.types.database_settings import SettingsReport, SettingsState
+from skep.api.types.data.database_settings import SettingsReport, SettingsState
 from skep.process.clock import Clock
 
 _NAME: Final = re.compile(r"^setting ([\w.]+)$", re.MULTILINE)

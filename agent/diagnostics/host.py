@@ -17,7 +17,7 @@ from engine.networks.adapters.netlink_attributes import parse_attributes
 from engine.networks.adapters.netlink_socket import NetlinkSocket
 from engine.networks.adapters.nft_context import FirewallFailed, NftContext
 from engine.wireguard.tools import run_wg
-from skep.api.types.diagnostics import CertificateReport, DiskReport
+from skep.api.types.monitoring.diagnostics import CertificateReport, DiskReport
 from skep.pki.certificates import load_certificate
 
 _KERNEL_FILES: Final = (

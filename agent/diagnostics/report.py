@@ -20,9 +20,9 @@ from engine.system.version import version
 from engine.wireguard.link import choose_interface_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import SkepError
-from skep.api.types.diagnostics import NodeDiagnostics
 from skep.api.types.events import EventMessage
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.diagnostics import NodeDiagnostics
+from skep.api.types.monitoring.overview import Finding
 from skep.api.types.system import SystemInfo
 from skep.process.recent_logs import DAEMON, MANAGER, get_recent_log_path, read_log_records
 from skep.process.times import SECOND_NS

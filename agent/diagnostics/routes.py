@@ -12,7 +12,7 @@ from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.diagnostics import (
+from skep.api.types.monitoring.diagnostics import (
     MAX_PART_BYTES,
     MIN_PART_BYTES,
     NODE_DIAGNOSTICS_PATH,

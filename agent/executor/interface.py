@@ -10,11 +10,11 @@ from msgspec import Struct
 from agent.executor.core.task_files import TaskFileMount
 from agent.executor.core.task_to_container import TaskContainer
 from engine.containers.task_restart import RestartChannel
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.distribution.image_settings import ImageSettings
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.api.writers import WriteConflict
 
 

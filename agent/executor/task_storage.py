@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from agent.executor.core.task_files import TaskFile, TaskFileMount
 from skep.api.access.principal import Principal
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
 

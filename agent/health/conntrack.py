@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 # Entries expire all the time, so a table that drops packets is rarely seen with none free.
 _FULL_RATIO: Final = 0.9

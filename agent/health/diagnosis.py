@@ -14,7 +14,7 @@ from agent.swarm.node import SwarmNode
 from skep.api.errors import SkepError, Unavailable
 from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
 from skep.api.remedies import NodeFault
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, NodeProblem
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

@@ -22,7 +22,7 @@ from agent.host.core.disk_space import (
     describe_space,
     find_largest,
 )
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.clock import Clock, wait_for_poll
 
 log = structlog.get_logger(__name__)

@@ -14,7 +14,7 @@ from typing import Final
 
 from skep.api.behavior_changes.v0_6 import OUTDATED_LIBRARIES
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 _SERVICE_CGROUP: Final = re.compile(rb"/system\.slice/skep\.service$", re.MULTILINE)
 # Skep's own files do not count: some helpers are meant to outlive an upgrade of Skep.

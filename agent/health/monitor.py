@@ -10,7 +10,7 @@ from typing import Final, Never, TypeVar
 import structlog
 from msgspec.structs import replace
 
-from skep.api.types.node_health import (
+from skep.api.types.monitoring.node_health import (
     BrokenPath,
     HealthReport,
     NodeProblem,

@@ -7,7 +7,7 @@ from typing import Final
 from engine.networks.core.bindings import PortInUse
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import reserve_published_ports
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 _MAX_LISTED_PORTS: Final = 5
 

@@ -15,7 +15,7 @@ from agent.host.core.disk_space import DiskSpace, SpaceLevel, classify_space
 from engine.adapters.openat2 import open_in_root
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from skep.api.types.node_health import NodeProblem, TaskFault, TaskProblem
+from skep.api.types.monitoring.node_health import NodeProblem, TaskFault, TaskProblem
 from skep.process.times import HOUR_NS
 
 _MountKey: TypeAlias = tuple[str, str]

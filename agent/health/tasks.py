@@ -16,8 +16,8 @@ from agent.executor.core.task_to_container import is_predefined
 from engine.containers.core.container_state import Status
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from skep.api.types.assignments import AssignedNetwork
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.cluster.assignments import AssignedNetwork
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.api.types.tasks import PULL_STALLED_PREFIX
 from skep.process.clock import Clock
 from skep.registry.session import RegistryActivity

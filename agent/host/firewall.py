@@ -17,8 +17,8 @@ from engine.overlay.core.mesh import Port
 from engine.overlay.state import OverlayState
 from skep.api.addresses import get_ip_version
 from skep.api.errors import SkepError
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.gateway import HTTP_PORT, HTTPS_PORT
 
 _MAX_LISTED_PORTS: Final = 5
 

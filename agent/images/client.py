@@ -10,7 +10,7 @@ from typing import Final
 from agent.images.wire import ImageDocuments, PeerRequest, PeerResponse
 from agent.peers.client import Peer, PeerDialer, PeerFailed
 from agent.peers.wire import read_message, write_message
-from skep.api.types.cluster_images import ImagePeer, SourceQuery
+from skep.api.types.distribution.cluster_images import ImagePeer, SourceQuery
 from skep.pki.channels import Credentials
 from skep.registry.core.manifest import Descriptor
 from skep.registry.download import BlobFile

@@ -18,7 +18,7 @@ from protos import calls
 from protos.skep.v1.images_pb2 import ImagesWatchRequest
 from skep.api.access.image_namespaces import add_namespace
 from skep.api.errors import NotFound, SkepError
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     MAX_COPY_ERROR_LENGTH,
     FailedCopy,
     ImageGrant,

@@ -19,8 +19,8 @@ from skep.api.http.principals import annotate, get_rights
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.assignments import Confinement
-from skep.api.types.promotion import NODE_PROMOTION_PATH
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.deploys.promotion import NODE_PROMOTION_PATH
 
 router = Router()
 

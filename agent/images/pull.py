@@ -26,7 +26,7 @@ from engine.images.resolve import ResolvedImage, resolve_image
 from engine.images.retention import get_retention_name
 from engine.images.transfers import ReportBytes
 from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound, SkepError
-from skep.api.types.cluster_images import ImageGrant, ImagePeer, SourceQuery
+from skep.api.types.distribution.cluster_images import ImageGrant, ImagePeer, SourceQuery
 from skep.api.types.registry import AuthConfig
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.manifest import Descriptor

@@ -13,7 +13,7 @@ from engine.images.retention import get_cluster_digest
 from engine.images.store import ImageStore
 from protos import calls
 from skep.api.access.image_namespaces import split_namespace
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     MAX_PLATFORMS,
     MAX_REPORTED_IMAGES,
     ImageReport,

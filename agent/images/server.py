@@ -20,7 +20,7 @@ from agent.peers.server import PeerCall, PeerServer
 from agent.peers.wire import decode_message, write_message
 from engine.images.env import ImagesEnv
 from skep.api.errors import Forbidden, NotFound, SkepError, Unavailable
-from skep.api.types.cluster_images import ImageGrant, sign_ticket
+from skep.api.types.distribution.cluster_images import ImageGrant, sign_ticket
 
 SelectImages = Callable[[ImageGrant], ImagesEnv]
 """Returns the images that a task with the grant's access rights may use on this node."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.images.wire import ImageDocuments
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.process.notifier import Notifier
 
 

@@ -19,7 +19,7 @@ from engine.access.tasks import select_task_images
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
 from engine.overlay.state import OverlayState
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.process.clock import Clock
 from skep.process.supervisor import Loops
 from skep.process.tasks import wait_first

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from agent.images.tracker_client import TrackerClient
 from agent.peers.client import PeerFailed, PeerUnreachable
 from skep.api.errors import NoSpaceLeft, NotFound, SkepError
-from skep.api.types.cluster_images import ImagePeer, SourceQuery, SourceReply
+from skep.api.types.distribution.cluster_images import ImagePeer, SourceQuery, SourceReply
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -12,14 +12,14 @@ from agent.link.link import Link
 from protos import calls
 from protos.call import Call
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     ImageGrant,
     ImageQuery,
     ReportedImage,
     SourceQuery,
     SourceReply,
 )
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery
+from skep.api.types.distribution.image_cleanup import ImageNeed, NeedQuery
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_forever
 

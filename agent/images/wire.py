@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.registry.core.manifest import Descriptor
 
 

@@ -8,7 +8,7 @@ from typing import Never
 
 from agent.link.link import Link
 from protos import calls
-from skep.api.types.node_volumes import (
+from skep.api.types.data.node_volumes import (
     InventoryReport,
     ReportedVolume,
     build_report,

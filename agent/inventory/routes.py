@@ -15,7 +15,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.volume_listing import MeasuredVolume
+from skep.api.types.data.volume_listing import MeasuredVolume
 
 router = Router()
 

@@ -24,7 +24,7 @@ from engine.containers.record import ContainerRecord
 from engine.logs.core.log_options import is_readable
 from engine.settings import LiveSettings
 from skep.api.previews import read_preview_id
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.process.clock import SETTLE_S, Clock, SteadyTime
 from skep.process.tasks import finish_in_thread, wait_first
 

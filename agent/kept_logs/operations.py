@@ -21,8 +21,8 @@ from agent.kept_logs.reader import LogReader
 from agent.kept_logs.store import list_log_files
 from engine.containers.record import ContainerRecord
 from skep.api.errors import Internal
-from skep.api.types.kept_logs import KeptLog, KeptLogSelector, KeptLogSummary
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.kept_logs import KeptLog, KeptLogSelector, KeptLogSummary
+from skep.api.types.monitoring.logs import LogOptions
 from skep.process.tasks import finish_in_thread
 from skep.process.times import to_api_time
 

@@ -29,7 +29,7 @@ from engine.logs.core.line_filter import LineFilter, PositionTracker, TailFinder
 from engine.logs.core.log_renderer import PREFIX_BYTES, record_timestamp
 from engine.logs.core.log_tail import find_tail_offset
 from skep.api.frames import Stream, pack_frame
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 
 log = structlog.get_logger(__name__)
 

@@ -11,7 +11,7 @@ from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.kept_logs import (
+from skep.api.types.monitoring.kept_logs import (
     MAX_LAST_LINES,
     MAX_LISTED,
     NODE_PATH,

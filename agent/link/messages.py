@@ -12,7 +12,7 @@ from protos import calls
 from protos.call import decode_value, wrap_value
 from protos.skep.v1 import dispatcher_pb2 as wire
 from skep.api.errors import Unsupported
-from skep.api.types.api_port import ApiPortOrder
+from skep.api.types.auth.api_port import ApiPortOrder
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 

@@ -10,7 +10,7 @@ import structlog
 from agent.host.core.addresses import split_host_port
 from agent.link.connection import RelayRoute, Relays
 from skep.api.errors import SkepError, Unavailable, Unsupported
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.pki.channels import Credentials
 from skep.process.clock import Clock
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from engine.system.env import ObjectCounts
-from skep.api.types.node_health import HealthReport, PathFault
+from skep.api.types.monitoring.node_health import HealthReport, PathFault
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric

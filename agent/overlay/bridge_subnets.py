@@ -9,7 +9,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord
 from skep.api.addresses import overlaps
 from skep.api.subnet_choice import contains
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 
 class BridgeSubnets:

@@ -7,7 +7,7 @@ import asyncio
 from agent.overlay.data_plane import OverlayDataPlane
 from protos.connections import to_wire
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
-from skep.api.types.connections import ConnectionCounts
+from skep.api.types.deploys.connections import ConnectionCounts
 from skep.process.clock import Clock
 
 _POLL_S = 2.0

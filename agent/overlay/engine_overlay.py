@@ -32,9 +32,9 @@ from skep.api.addresses import overlaps
 from skep.api.errors import NotFound, Unsupported
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.connections import ConnectionCounts
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+from skep.api.types.deploys.connections import ConnectionCounts
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 
 log = structlog.get_logger(__name__)
 

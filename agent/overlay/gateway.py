@@ -19,8 +19,8 @@ from protos import calls
 from protos.overlay import report_to_wire
 from protos.skep.v1.overlay_pb2 import ConfirmRequest, ReportRequest
 from skep.api.errors import SkepError
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.gateway import GatewayReport
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

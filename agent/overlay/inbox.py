@@ -7,7 +7,7 @@ from collections.abc import AsyncIterable, AsyncIterator
 from agent.overlay.core.updates import merge_updates
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.process.notifier import Notifier
 
 

@@ -19,7 +19,7 @@ import structlog
 from msgspec import Struct
 
 from agent.overlay.core.state import AppliedUpdates, remove_secrets
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.process.atomic_files import TEMPORARY_SUFFIX
 from skep.process.tasks import finish_in_thread
 

@@ -27,7 +27,7 @@ from engine.overlay.path_mtu import get_inner_mtu, get_route_mtu, set_link_mtu
 from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
 from skep.api.errors import SkepError
-from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
+from skep.api.types.monitoring.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
 from skep.process.clock import Clock, wait_for_poll
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first

@@ -31,8 +31,8 @@ from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.errors import SkepError, Unavailable, Unsupported
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.overlay import (
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.overlay import (
     AttachmentAddresses,
     NetworkUpdate,
     OverlayKey,

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from agent.host.core.addresses import join_host_port
 from skep.api.errors import Unavailable
-from skep.api.types.wireguard import is_wireguard_address
+from skep.api.types.networking.wireguard import is_wireguard_address
 from skep.pki.channels import Credentials
 from skep.pki.peer_tls import build_peer_client_context, get_server_fingerprint
 from skep.transport.connection import describe_os_error

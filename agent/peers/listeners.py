@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 
 from engine.overlay.core.addressing import TunnelAddressing
-from skep.api.types.wireguard import WireGuardPhase, is_wireguard_address
+from skep.api.types.networking.wireguard import WireGuardPhase, is_wireguard_address
 
 log = structlog.get_logger(__name__)
 

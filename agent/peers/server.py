@@ -18,8 +18,8 @@ from agent.peers.wire import decode_message, read_frame
 from agent.swarm.ports.certificates import Certificates
 from engine.overlay.core.addressing import TunnelAddressing
 from skep.api.errors import SkepError
-from skep.api.types.cluster_images import PeerEndpoint
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.distribution.cluster_images import PeerEndpoint
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.pki.peer_tls import ServerIdentity, get_client_node_id
 from skep.process.tasks import cancel, wait_first
 

@@ -9,7 +9,7 @@ from agent.tasks.worker import TaskWorker
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import Unavailable
 from skep.api.previews import read_preview_id
-from skep.api.types.volume_steps import DeletePreviewData
+from skep.api.types.data.volume_steps import DeletePreviewData
 
 
 class NodeData(Protocol):

@@ -12,7 +12,7 @@ from agent.kept_logs.keeper import TaskLogKeeper
 from agent.previews.cleanup import NodeData, delete_preview_data
 from agent.previews.engine_data import EngineData
 from agent.tasks.worker import TaskWorker
-from skep.api.types.volume_steps import DeletePreviewData
+from skep.api.types.data.volume_steps import DeletePreviewData
 
 
 def add_step(context: NodeContext, data: NodeData) -> Hooks:

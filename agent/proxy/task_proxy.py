@@ -19,7 +19,7 @@ from skep.api.access.table import find_operation
 from skep.api.errors import AmbiguousPrefix, NoSuchContainer
 from skep.api.http.principals import TUNNELLED_KEY
 from skep.api.http.query import get_arguments
-from skep.api.types.stack_builds import BUILD_PATH
+from skep.api.types.deploys.stack_builds import BUILD_PATH
 
 _PREFIXES = ("/containers/", "/exec/", BUILD_PATH)
 

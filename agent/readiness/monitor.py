@@ -29,9 +29,8 @@ from skep.api.readiness import (
     list_routed_ports,
     list_web_ports,
 )
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.gateway import TaskProtocol
-from skep.api.types.readiness import (
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.deploys.readiness import (
     ANY_PORT,
     READINESS_CHECK_LABEL,
     PortReport,
@@ -40,6 +39,7 @@ from skep.api.types.readiness import (
     ReadinessReport,
     TcpListener,
 )
+from skep.api.types.networking.gateway import TaskProtocol
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first, wait_forever

@@ -13,7 +13,7 @@ from engine.containers.http_probe import send_request
 from skep.api.errors import Internal
 from skep.api.first_starts import compute_database_wait_s
 from skep.api.http_check import ProbeResponse
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 
 
 class ProbedContainer(Struct, frozen=True, kw_only=True):

@@ -18,8 +18,8 @@ from skep.api.labels.table.replication import (
     REPLICATION_SYNCED,
     MemberProbe,
 )
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.replication import MemberRole, ReplicationStatus
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first, wait_forever

@@ -23,10 +23,10 @@ from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
 from skep.api.remedies import append_remedy
-from skep.api.types.audit import AuditPage
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
-from skep.api.types.wireguard_status import WireGuardSupport
+from skep.api.types.auth.audit import AuditPage
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.monitoring.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
+from skep.api.types.networking.wireguard_status import WireGuardSupport
 from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first
 

@@ -23,7 +23,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Internal, SkepError
 from skep.api.labels.identity_token import parse_token_settings
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock

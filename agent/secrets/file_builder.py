@@ -10,7 +10,7 @@ from agent.executor.core.task_files import TaskFile, build_task_files
 from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.secrets.credentials import TaskCredentials
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.process.notifier import Notifier
 
 

@@ -20,7 +20,7 @@ from agent.executor.interface import Executor
 from agent.executor.task_storage import TaskFiles
 from skep.api.errors import NoSuchContainer, SkepError
 from skep.api.labels.change_mode import get_change_signal
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.tasks import ReloadStatus
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier

@@ -26,7 +26,7 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.host_access import Privilege
 from skep.api.plugins.names import is_plugin_name
 from skep.api.types.containers import LogConfig
-from skep.api.types.trust import TrustPolicy
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.registry.core.settings import parse_insecure_registries, parse_mirrors
 

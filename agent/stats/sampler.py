@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from agent.host.core.disk_space import DiskSpace
 from agent.stats.core.usage import CounterReading, build_report
 from skep.api.errors import SkepError
-from skep.api.types.usage import UsageReport
+from skep.api.types.monitoring.usage import UsageReport
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -10,7 +10,7 @@ import structlog
 from agent.stats.core.traffic import TrafficBuffer
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

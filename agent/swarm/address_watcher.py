@@ -26,7 +26,7 @@ from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
 from agent.swarm.unlock import fetch_unlock_key
 from skep.api.errors import SkepError
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.clock import wait_for_poll
 from skep.process.tasks import wait_first
 

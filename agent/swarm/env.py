@@ -17,7 +17,7 @@ from agent.swarm.ports.manager import LocalManagerClient, ManagerArguments
 from agent.swarm.ports.node_file import NodeFile
 from skep.api.errors import Internal, Unavailable
 from skep.api.types.cluster_networks import HostNetworks
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier

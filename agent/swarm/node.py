@@ -49,7 +49,7 @@ from skep.api.swarm_errors import (
     CloneRefused,
     DamagedState,
 )
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.api.types.nodes import NodeRole
 from skep.pki.channels import Credentials
 from skep.pki.errors import CertificateExpired, RenewalNeedsToken, RootExpired

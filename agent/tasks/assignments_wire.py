@@ -10,7 +10,7 @@ from agent.executor.core.assignments import Assignment, AssignmentKey, Assignmen
 from protos.call import wrap_value
 from protos.skep.v1 import dispatcher_pb2 as wire
 from skep.api.errors import Unsupported
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
 from skep.api.wire_version import VERSION

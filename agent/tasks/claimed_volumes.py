@@ -14,8 +14,10 @@ from skep.api.errors import NotFound
 from skep.api.labels.backups import select_backup_labels
 from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.services import VOLUME_CLAIM
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import (
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.cluster.runs import ONE_OFF_LABEL, TRIAL_LABEL
+from skep.api.types.containers import Mount
+from skep.api.types.data.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     KEEPS_ANONYMOUS_LABEL,
@@ -24,8 +26,6 @@ from skep.api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
-from skep.api.types.containers import Mount
-from skep.api.types.runs import ONE_OFF_LABEL, TRIAL_LABEL
 from skep.api.types.tasks import TaskState
 
 

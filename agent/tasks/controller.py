@@ -40,10 +40,10 @@ from skep.api.labels.secret_variables import find_sources, list_sources
 from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.labels.table.services import MAY_EXIT, STOP_DELAY, VOLUME_CLAIM
 from skep.api.references import parse_normalized
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.cluster.runs import ONE_OFF_LABEL
 from skep.api.types.cluster_networks import PublishMode
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.data.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, NOT_READY_PREFIX, UNHEALTHY
 from skep.api.writers import SecondWriter
 from skep.process.clock import Clock

@@ -15,7 +15,7 @@ from protos.skep.v1.dispatcher_pb2 import PauseRequest
 from skep.api.behavior_changes.v0_5 import SLOW_DISKS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
-from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, NodeProblem
+from skep.api.types.monitoring.node_health import DISK_FAILED, DISK_HUNG, NodeProblem
 from skep.process.clock import Clock, wait_for_poll
 from skep.process.disk_probe import PROBE_INTERVAL_S, PROBE_TIMEOUT_S
 from skep.process.notifier import Notifier

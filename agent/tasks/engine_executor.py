@@ -53,10 +53,10 @@ from skep.api.effective_config import describe_image
 from skep.api.errors import NoSuchContainer, NotFound, NotModified, SkepError
 from skep.api.references import parse_normalized
 from skep.api.signals import parse_signal
-from skep.api.types.assignments import Confinement
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.api.types.tasks import OUT_OF_MEMORY
 from skep.api.writers import WriteConflict
 from skep.process.clock import SystemClock

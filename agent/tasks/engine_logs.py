@@ -16,8 +16,8 @@ from engine.containers.record import ContainerRecord
 from engine.logs.core.line_filter import FilteredRenderer, LineFilter, TailFinder
 from engine.logs.core.log_renderer import LogQuery, LogRenderer
 from engine.logs.core.partial_lines import MAX_LINE_BYTES
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions
 
 # Keep blocks small: the leader buffers about one block per task while it merges the logs.
 _BLOCK_BYTES = 16 << 10

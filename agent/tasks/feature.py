@@ -39,7 +39,7 @@ from protos.skep.v1.dispatcher_pb2 import SwitchOverRequest
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.replication import has_role_probe
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.api.writer_index import WriterIndex
 
 log = structlog.get_logger(__name__)

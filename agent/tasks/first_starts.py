@@ -12,8 +12,8 @@ from skep.api.first_starts import (
     WAIT_LIMIT_LABEL,
     initializes_database,
 )
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL
 
 
 def mark_first_start(task: AssignedTask, container: TaskContainer) -> TaskContainer:

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from protos.log_options import from_wire, kept_from_wire, positions_from_wire, positions_to_wire
 from protos.skep.v1.logs_pb2 import LogsOrder, LogsPosition, LogsPublishRequest
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,9 +17,9 @@ from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage,
 from agent.tasks.runner import TaskRunner
 from protos import calls
 from skep.api.errors import NotFound, SkepError
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.kept_logs import STREAM_PREFIX
-from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.monitoring.kept_logs import STREAM_PREFIX
+from skep.api.types.monitoring.logs import LIVE_WATERMARK_NS, LogOptions
 from skep.api.types.tasks import TaskState
 from skep.process.notifier import Notifier
 

@@ -25,7 +25,7 @@ from engine.plugins.operations import check_unused, configure, disable, enable, 
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, SkepError
 from skep.api.references import parse_normalized
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.plugins import PluginPrivilege
 from skep.api.types.registry import AuthConfig
 from skep.api.types.tasks import PluginSpec

@@ -8,7 +8,7 @@ from agent.executor.core.task_to_container import TaskContainer
 from agent.executor.interface import Executor
 from skep.api.errors import Conflict
 from skep.api.previews import PREVIEW_LABEL, is_own_mount, read_preview_id
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.containers import Mount, VolumeOptions
 
 

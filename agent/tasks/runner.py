@@ -30,10 +30,10 @@ from agent.tasks.core.task_step import (
 )
 from skep.api.databases import find_declared_server
 from skep.api.errors import SkepError
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.database_settings import SettingsReport
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.readiness import ReadinessReport
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.data.database_settings import SettingsReport
+from skep.api.types.deploys.readiness import ReadinessReport
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.tasks import (
     STOPPED_WITH_NODE,
     UNHEALTHY,

@@ -11,7 +11,7 @@ from agent.executor.task_storage import StoredRecords, TaskRecord
 from engine.adapters.database import DatabaseRecords, DatabaseTexts, open_records
 from engine.ports.records import RecordChange
 from skep.api.errors import Internal, NoSpaceLeft
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
 from skep.process.disk_probe import NO_SPACE_ERRNOS, PROCESS_ERRNOS, DiskProbe

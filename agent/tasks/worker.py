@@ -59,11 +59,11 @@ from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.replication import has_role_probe
 from skep.api.readiness import list_client_ports
 from skep.api.recipes.declared import find_database
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.cluster.runs import ONE_OFF_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.readiness import READINESS_CHECK_LABEL
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
+from skep.api.types.deploys.readiness import READINESS_CHECK_LABEL
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState, TaskStatus
 from skep.api.wire_version import VERSION
 from skep.process.backoff import Backoff, RandomSource

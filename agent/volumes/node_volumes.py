@@ -29,7 +29,7 @@ from engine.containers.store import ContainerStore
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import VolumesWatchRequest
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, AssignedVolume
 from skep.api.types.nodes import NodeCSIInfo
 from skep.api.types.tasks import VolumeAttachment

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from engine.wireguard.keys import PublicKeys
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeerStatus
 from skep.process.notifier import Notifier
 
 

@@ -20,9 +20,13 @@ from agent.wireguard.core.updates import (
 from agent.wireguard.device import WireGuardDevice
 from protos import calls
 from skep.api.errors import SkepError
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPhase
-from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate, WireGuardWatchRequest
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPhase
+from skep.api.types.networking.wireguard_sync import (
+    WireGuardReport,
+    WireGuardUpdate,
+    WireGuardWatchRequest,
+)
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier

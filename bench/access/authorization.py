@@ -36,7 +36,14 @@ from skep.api.audit.recorder import AuditEnv, AuditRecorder
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.principals import PRINCIPAL_KEY
-from skep.api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
+from skep.api.types.auth.access import (
+    AccessPolicy,
+    AccessScope,
+    Credential,
+    CredentialKind,
+    Grant,
+    User,
+)
 from skep.api.types.services import ServiceSpec
 from tests.fakes.records import FakeRecords
 from tests.fakes.small_cluster import small_cluster

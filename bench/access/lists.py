@@ -19,11 +19,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.service import Service
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster

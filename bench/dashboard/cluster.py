@@ -13,7 +13,7 @@ from typing import Any
 
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, get_pid, read_cpu_s, run_cluster
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.integration.managers.conftest import is_settled
 from tests.integration.managers.process import ManagerProcess
 from tests.support.certificates import make_certificates

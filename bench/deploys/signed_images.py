@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from bench.harness.swarms import Swarm, swarms
 from bench.swarm.measure import HEADER, Case, Metric, Result, measure
-from skep.api.types.trust import Signer
+from skep.api.types.distribution.trust import Signer
 from skep.client.connection.api_client import connect_socket
 from skep.signatures.core.raw_signature import SignatureFormat
 from tests.fakes.signatures import push_signatures

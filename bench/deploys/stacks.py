@@ -15,7 +15,7 @@ from functools import partial
 
 from bench.deploys.compose import build_compose_file
 from bench.managers.store import Report
-from skep.api.types.stacks import StackDeployRequest, StackPlan
+from skep.api.types.deploys.stacks import StackDeployRequest, StackPlan
 from skep.client.compose.load import load_stack
 from skep.client.connection.api_client import ApiClient
 from skep.client.core.endpoint import parse_endpoint

@@ -34,7 +34,7 @@ from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.runtime.adapters import pidfd
 from engine.settings import Settings
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from skep.process.clock import SystemClock
 from tests.integration.cluster.proxies import TRAEFIK
 from tests.integration.node.gateway.harness import enter_new_namespace

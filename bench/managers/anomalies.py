@@ -21,9 +21,9 @@ from manager.monitoring.anomalies.loop import AnomalyLoop
 from manager.reporting.traffic_store import TrafficStore
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.state.objects.service import Service
-from skep.api.types.gateway import RequestCount
+from skep.api.types.monitoring.traffic import TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 from skep.api.types.services import ServiceSpec
-from skep.api.types.traffic import TrafficReport
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 

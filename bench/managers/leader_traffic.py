@@ -30,7 +30,7 @@ from manager.reporting.history import COARSE_STEP_S, FINE_STEP_S, RETENTION_BY_S
 from manager.reporting.stats_store import StatsStore
 from skep.api.ids import new_object_id
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 from tests.fakes.clock import FakeClock
 from tests.integration.managers.process import ManagerProcess
 

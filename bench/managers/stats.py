@@ -31,7 +31,7 @@ from manager.reporting.stats_series import RETENTION_S, SeriesTable
 from manager.reporting.stats_store import STEP_S, TASK_STEP_S
 from protos.usage import to_wire
 from skep.api.ids import new_object_id
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 from skep.process.clock import SystemClock
 from tests.integration.managers.process import ManagerProcess
 from tests.integration.node.images import busybox_archive

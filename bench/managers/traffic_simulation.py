@@ -14,7 +14,7 @@ from random import Random
 from statistics import NormalDist
 
 from manager.monitoring.anomalies.core.judge import ServiceJudge
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 DAY_S = 24 * 3600
 WEEK_S = 7 * DAY_S

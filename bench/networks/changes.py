@@ -41,9 +41,9 @@ from skep.api.types.cluster_networks import (
     NetworkAttachmentConfig,
     NetworkSpec,
 )
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.objects import Driver
-from skep.api.types.overlay import OverlayUpdate
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.process.clock import SystemClock

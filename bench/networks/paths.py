@@ -18,7 +18,7 @@ from bench.managers.store import Report
 from engine.networks.core.link_names import derive_endpoint_mac
 from engine.overlay.update import apply_update
 from engine.paths.report import probe_paths
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayService
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import Lan
 from tests.integration.node.dns_client import resolve_addresses

@@ -33,9 +33,9 @@ from protos.skep.v1.images_pb2 import ImagesWatchRequest
 from protos.skep.v1.logs_pb2 import LogsListenRequest
 from protos.skep.v1.overlay_pb2 import ConfirmRequest, KeepRequest, OverlayRequest
 from skep.api.errors import Overloaded, SkepError
-from skep.api.types.cluster_images import ImageReport, ReportedImage
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.distribution.cluster_images import ImageReport, ReportedImage
+from skep.api.types.networking.gateway import GatewayReport
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus

@@ -22,7 +22,7 @@ import uvloop
 from bench.scale.agent import Counts, Shared, SimulatedAgent
 from bench.scale.traffic import COUNT, SimulatedGateway
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
 from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key

@@ -8,8 +8,8 @@ from itertools import count
 
 from protos.traffic import to_wire
 from skep.api.ids import new_object_id
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.monitoring.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 
 TASKS_PER_SERVICE = 2
 """How many tasks of each of its services a gateway reaches between two heartbeats."""

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from bench.managers.store import Report
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan

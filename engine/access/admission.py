@@ -34,7 +34,7 @@ from skep.api.access.fields.references import ListedKind, check_name_unlisted, c
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, Requirement, Rights
 from skep.api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.networks import EndpointSettings
 
 

@@ -25,7 +25,7 @@ from skep.api.access.fields.rules import apply_rules
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, MissingEntitlement, Rights
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import Entitlement, Quota
+from skep.api.types.auth.access import Entitlement, Quota
 from skep.api.types.containers import ContainerCreateRequest, ContainerUpdateRequest
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.networks import (

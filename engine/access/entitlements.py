@@ -29,7 +29,7 @@ from skep.api.access.fields.networks import SUBINTERFACE_DRIVERS
 from skep.api.access.fields.rules import apply_rules, require_if
 from skep.api.access.privileges import list_socket_requirements
 from skep.api.access.rights import Requirement
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.containers import HostConfig, LogConfig
 from skep.api.types.networks import EndpointSettings
 

@@ -35,7 +35,7 @@ from skep.api.data_root import is_redirectable
 from skep.api.errors import NoSuchImage, PermissionDenied
 from skep.api.mount_targets import clean_target
 from skep.api.references import parse_normalized
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 
 _ROLES_UP_TO_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
 

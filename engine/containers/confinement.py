@@ -27,7 +27,7 @@ from engine.settings import NO_BRIDGE
 from skep.api.access.fields.references import check_reference
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
 
 _COMPOSE_SERVICE_LABEL = "com.docker.compose.service"

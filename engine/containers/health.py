@@ -42,7 +42,7 @@ from skep.api.http_check import HttpCheck
 from skep.api.ids import new_id
 from skep.api.script_guard import is_guarded
 from skep.api.types.exec import ExecCreateRequest
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.tasks import wait_first
 from skep.process.times import SECOND_NS
 

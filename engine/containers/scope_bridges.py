@@ -14,7 +14,7 @@ from engine.containers.env import ContainersEnv
 from engine.networks.record import LOCAL, NetworkRecord
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import SkepError
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 log = structlog.get_logger(__name__)
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import Protocol
 
 from skep.api.access.scopes import ScopeIndex
-from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 
 
 class PolicySource(Protocol):

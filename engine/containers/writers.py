@@ -8,7 +8,7 @@ from engine.containers.record import ContainerRecord
 from engine.core.owners import COMPOSE_PROJECT_LABEL
 from engine.runtime.core.mount_record import MountRecord
 from skep.api.labels.table.services import VOLUME_USE
-from skep.api.types.claims import VolumeUse
+from skep.api.types.data.claims import VolumeUse
 from skep.api.writers import (
     WritableMount,
     Writer,

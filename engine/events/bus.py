@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 import structlog
 
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from skep.api.types.events import EventActor, EventMessage
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS

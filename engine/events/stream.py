@@ -12,8 +12,8 @@ from engine.core.event_filters import EventFilters, compile_filters
 from engine.events.bus import EventBus, EventCheck, EventSubscription
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
 from skep.api.types.events import EventMessage
+from skep.api.types.monitoring.cluster_events import KEEPALIVE_S, ContainerEventBatch
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
 

@@ -28,9 +28,9 @@ from engine.gateway.steering import GatewayDnat
 from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from skep.api.errors import SkepError
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayUpdate
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 

@@ -18,7 +18,7 @@ from engine.networks.core.nft_batch import delete_table_script
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ports.overlay import NftTransaction
-from skep.api.types.overlay import NetworkUpdate
+from skep.api.types.networking.overlay import NetworkUpdate
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

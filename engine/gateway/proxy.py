@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from typing import Protocol
 
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
 
 
 class Proxy(Protocol):

@@ -20,7 +20,7 @@ from engine.gateway.steering import GatewayDnat
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import release_port, reserve_port
 from skep.api.errors import Forbidden, SkepError
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.networking.gateway import HTTP_PORT, HTTPS_PORT
 
 # The key of the redirects for ports 80 and 443, which all routes with a host name share.
 _HOST_NAMES_KEY = "host names"

@@ -16,7 +16,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.behavior_changes.v0_4 import PINNED_LOCAL_IMAGES
 from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.cluster_images import ImageQuery, ReportedImage
+from skep.api.types.distribution.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.registry import AuthConfig, AuthResponse
 from skep.registry.core.auth import expand_auth_field, registry_domain
 from skep.registry.core.errors import RegistryUnreachable

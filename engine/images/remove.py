@@ -29,7 +29,7 @@ from skep.api.errors import Conflict, NotFound
 from skep.api.filters import passes_label_filters
 from skep.api.ids import short_id
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.cluster_images import is_retention_tag
+from skep.api.types.distribution.cluster_images import is_retention_tag
 from skep.api.types.images import ImageDeleteItem, ImagesPruneReport
 from skep.registry.core.manifest import OciPlatform
 

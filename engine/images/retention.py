@@ -13,7 +13,7 @@ from engine.images.env import ImagesEnv
 from engine.images.record import IndexRecord
 from skep.api.access.image_namespaces import add_namespace, split_namespace
 from skep.api.references import Reference
-from skep.api.types.cluster_images import get_retention_tag, is_retention_tag
+from skep.api.types.distribution.cluster_images import get_retention_tag, is_retention_tag
 
 
 def get_cluster_digest(image_id: str, index: IndexRecord | None) -> str:

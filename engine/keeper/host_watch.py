@@ -17,7 +17,7 @@ from engine.networks.adapters import netlink
 from engine.networks.adapters.netlink_attributes import IFINFOMSG, parse_attributes
 from engine.networks.adapters.netlink_watch import OVERFLOW, NetlinkWatch, Notification
 from engine.overlay.adapters.netlink_xfrm import NETLINK_XFRM
-from skep.api.types.wireguard import WIREGUARD_BLOCK
+from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 
 # The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings,
 # then IPv4 rules.

@@ -15,7 +15,7 @@ import structlog
 from engine.keeper.core.history import RepairHistory
 from engine.networks.ports.network import RepairResult
 from skep.api.errors import SkepError
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, wait_first
 

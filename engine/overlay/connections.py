@@ -20,7 +20,7 @@ from engine.overlay.ingress import map_gwbridge_addresses
 from engine.overlay.namespace import list_overlay_networks
 from engine.overlay.state import NetworkState
 from skep.api.errors import SkepError
-from skep.api.types.connections import ConnectionCount
+from skep.api.types.deploys.connections import ConnectionCount
 
 log = structlog.get_logger(__name__)
 

@@ -21,7 +21,7 @@ from engine.overlay.core.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import EncryptionSpec
 from skep.api.addresses import get_ip_version
-from skep.api.types.overlay import OverlayKey
+from skep.api.types.networking.overlay import OverlayKey
 
 log = structlog.get_logger(__name__)
 

@@ -37,7 +37,7 @@ from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXE
 from engine.overlay.core.mesh import Port
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import FlowTarget
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.overlay import Member, OverlayService
 
 log = structlog.get_logger(__name__)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
-from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import OverlayUpdate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import gateway_id
+from skep.api.types.networking.overlay import OverlayUpdate
 
 
 async def adopt_gateway(env: OverlayEnv) -> None:

@@ -30,8 +30,8 @@ from engine.overlay.namespace import get_network_state
 from skep.api.addresses import get_ip_version
 from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.networking.overlay import Member, OverlayService
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
-from skep.api.types.overlay import Member, OverlayService
 
 log = structlog.get_logger(__name__)
 

@@ -35,7 +35,7 @@ from engine.overlay.namespace import (
     update_namespace,
 )
 from engine.overlay.state import NetworkState
-from skep.api.types.overlay import Member, OverlayService, TargetsChange, canary_side_id
+from skep.api.types.networking.overlay import Member, OverlayService, TargetsChange, canary_side_id
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:

@@ -30,10 +30,10 @@ from engine.overlay.core.source_filter import SourceFilter
 from engine.overlay.core.tunnel_filter import TunnelFilter
 from engine.overlay.ports.gateway import NodeGateway
 from engine.ports.cluster import Attachments, NoAttachments
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.monitoring.node_health import BrokenPath
+from skep.api.types.networking.gateway import HttpRoute
+from skep.api.types.networking.overlay import Member, OverlayKey, OverlayService, canary_side_id
 from skep.api.types.networks import NetworkTaskInfo, ServiceInfo
-from skep.api.types.node_health import BrokenPath
-from skep.api.types.overlay import Member, OverlayKey, OverlayService, canary_side_id
 from skep.process.notifier import Notifier
 
 GroupKey: TypeAlias = tuple[str, str]

@@ -7,7 +7,7 @@ from engine.overlay.flows import reset_member_connections
 from engine.overlay.ingress import open_ingress, set_published_services
 from engine.overlay.namespace import get_network_state
 from engine.overlay.networks import set_members, set_services, set_targets
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayService
 
 
 async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> None:

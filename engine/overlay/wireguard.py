@@ -13,7 +13,7 @@ from engine.overlay.filters import update_tunnel_senders
 from engine.overlay.namespace import build_namespace_spec, list_overlay_networks, update_namespace
 from engine.overlay.state import NetworkState
 from skep.api.errors import SkepError
-from skep.api.types.wireguard import WireGuardConfig
+from skep.api.types.networking.wireguard import WireGuardConfig
 
 log = structlog.get_logger(__name__)
 

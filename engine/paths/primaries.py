@@ -28,8 +28,8 @@ from engine.paths.core.role_frames import RoleFrame, decode_frame, encode_frame
 from engine.paths.saved_primaries import save_primaries
 from engine.paths.sockets import RoleSockets
 from skep.api.errors import SkepError
-from skep.api.types.overlay import Member, OverlayService
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.networking.overlay import Member, OverlayService
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

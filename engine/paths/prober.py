@@ -20,8 +20,8 @@ from engine.paths.core.routes import PathKey
 from engine.paths.networks import ProbedNetworks
 from engine.paths.sockets import TunnelSockets, is_host_up
 from engine.paths.withdraw import TargetWithdrawal
-from skep.api.types.node_health import BrokenPath, PathFault
-from skep.api.types.wireguard import is_wireguard_address
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
+from skep.api.types.networking.wireguard import is_wireguard_address
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first

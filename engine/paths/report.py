@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.overlay.env import OverlayEnv
-from skep.api.types.node_health import BrokenPath
+from skep.api.types.monitoring.node_health import BrokenPath
 
 
 def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:

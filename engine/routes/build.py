@@ -28,7 +28,7 @@ from skep.api.http.query import Query
 from skep.api.http.routing import Router
 from skep.api.http.stream_type import RAW
 from skep.api.references import parse_normalized
-from skep.api.types.stack_builds import BUILD_PATH
+from skep.api.types.deploys.stack_builds import BUILD_PATH
 from skep.api.types.system import BuildPruneReport
 from skep.registry.core.auth import MalformedAuth, auths_from_header
 

@@ -19,7 +19,7 @@ from skep.api.http.gateway_logs import (
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.traffic import GatewayLogPage
+from skep.api.types.monitoring.traffic import GatewayLogPage
 
 router = Router()
 

@@ -16,7 +16,7 @@ from skep.api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.cluster_events import ContainerEventBatch
+from skep.api.types.monitoring.cluster_events import ContainerEventBatch
 from skep.api.versions import get_api_version
 
 router = Router()

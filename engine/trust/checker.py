@@ -17,8 +17,8 @@ from engine.trust.core.signatures import StoredSignature, select_signatures
 from engine.trust.signature_finder import SignatureFinder
 from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
+from skep.api.types.distribution.trust import TrustMode, TrustPolicy
 from skep.api.types.registry import AuthConfig
-from skep.api.types.trust import TrustMode, TrustPolicy
 from skep.process.clock import Clock
 from skep.process.ttl_cache import TtlCache
 from skep.registry.port import Registry

@@ -18,8 +18,8 @@ from engine.settings import LiveSettings
 from engine.trust.checker import ImageChecker
 from skep.api.errors import Internal, SkepError
 from skep.api.references import Reference
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.api.types.registry import AuthConfig
-from skep.api.types.trust import TrustPolicy
 from skep.process.clock import Clock
 from skep.process.tasks import cancel
 from skep.registry.port import Registry

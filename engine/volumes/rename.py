@@ -26,7 +26,7 @@ from skep.api.labels.table.services import (
     VOLUME_COPY_OF,
     VOLUME_STAGING,
 )
-from skep.api.types.volume_steps import VolumeDefinition, build_staging_name
+from skep.api.types.data.volume_steps import VolumeDefinition, build_staging_name
 from skep.process.tasks import run_to_completion
 
 _MARKS = (VOLUME_STAGING.name, VOLUME_BACKGROUND.name, VOLUME_COPY_OF.name, ANONYMOUS_LABEL)

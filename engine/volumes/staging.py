@@ -9,7 +9,7 @@ from engine.volumes.record import VolumeRecord
 from skep.api.errors import Conflict, Unavailable, Unsupported
 from skep.api.ids import short_id
 from skep.api.labels.table.services import VOLUME_BACKGROUND, VOLUME_STAGING
-from skep.api.types.volume_steps import build_staging_name
+from skep.api.types.data.volume_steps import build_staging_name
 
 
 class UnsupportedVolume(Unsupported):

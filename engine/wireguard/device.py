@@ -26,7 +26,7 @@ from engine.wireguard.sockets import read_link_mtu
 from engine.wireguard.state_files import LearnedPaths, StateFiles
 from engine.wireguard.tools import WgTimedOut
 from skep.api.errors import SkepError
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, finish_in_thread, wait_first
 

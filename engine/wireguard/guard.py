@@ -19,7 +19,7 @@ from typing import Final
 from engine.networks.adapters import netlink
 from engine.networks.adapters.netlink_attributes import pack_attribute, pack_u32
 from engine.networks.adapters.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
-from skep.api.types.wireguard import WIREGUARD_BLOCK
+from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 
 _CREATE, _DELETE = 0x605, 0x5  # NLM_F_REQUEST, NLM_F_ACK; NLM_F_EXCL, NLM_F_CREATE
 _TABLE_MAIN, _TYPE_UNREACHABLE, _RULE_TO_TABLE = 254, 7, 1

@@ -19,8 +19,8 @@ from engine.wireguard.link import INTERFACE, WireGuardLink
 from engine.wireguard.state_files import StateFiles
 from engine.wireguard.support import check_programs
 from skep.api.errors import Internal, InvalidArgument, SkepError, Unsupported
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import finish_in_thread

@@ -22,7 +22,7 @@ from engine.wireguard.core.probes import (
     parse_probe,
 )
 from skep.api.errors import Conflict
-from skep.api.types.wireguard import DEFAULT_WIREGUARD_PORT
+from skep.api.types.networking.wireguard import DEFAULT_WIREGUARD_PORT
 
 _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE, _IP_MTU, _IPV6_MTU = 10, 3, 14, 24
 _BUFFER_BYTES: Final = 1 << 20

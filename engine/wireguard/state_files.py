@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from engine.wireguard.core.mtu import DEFAULT_MTU, MIN_MTU
-from skep.api.types.wireguard import WireGuardConfig
+from skep.api.types.networking.wireguard import WireGuardConfig
 from skep.process.atomic_files import replace_file
 from skep.process.mirrored_file import DECODE_ERRORS, MirroredFile
 

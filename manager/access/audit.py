@@ -23,7 +23,7 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.audit.core.query import AuditQuery, merge_pages
 from skep.api.audit.search import encode_query
 from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
-from skep.api.types.audit import AuditPage
+from skep.api.types.auth.audit import AuditPage
 from skep.api.types.nodes import NodeState, has_engine
 from skep.process.printable import sanitize_line
 from skep.process.streams import read_within_limit

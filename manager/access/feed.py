@@ -42,7 +42,7 @@ from skep.api.access.documents import (
     AccessUpdate,
 )
 from skep.api.errors import SkepError
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.api.types.nodes import NodeState, has_engine
 from skep.process.notifier import Notifier
 

@@ -31,7 +31,7 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5_data import CONFIRMED_HANDOVERS
 from skep.api.errors import NotFound
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus
+from skep.api.types.auth.access import AccessChange, AccessPolicy, Grant, ScopeStatus
 
 _MAX_WARNINGS: Final = 50
 

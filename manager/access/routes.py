@@ -26,8 +26,8 @@ from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_rights
-from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus
-from skep.api.types.audit import AuditPage
+from skep.api.types.auth.access import AccessChange, AccessPolicy, Grant, ScopeStatus
+from skep.api.types.auth.audit import AuditPage
 
 Env = Annotated[AccessEnv, Depends(get_cluster_env)]
 

@@ -20,7 +20,7 @@ from skep.api.access.control import AccessControl
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import AccessPolicy, Credential, User
+from skep.api.types.auth.access import AccessPolicy, Credential, User
 
 ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
 

@@ -22,7 +22,7 @@ from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.targets import is_live_task
 from skep.api.errors import SkepError
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.types.gateway import gateway_id
+from skep.api.types.networking.gateway import gateway_id
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice
 

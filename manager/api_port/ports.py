@@ -21,7 +21,7 @@ from manager.state.refs import get_cluster
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Conflict
 from skep.api.labels.table.api_port import TLS, TLS_NAMES
-from skep.api.types.api_port import ApiPortReport, ApiPortStatus, SignedCertificate
+from skep.api.types.auth.api_port import ApiPortReport, ApiPortStatus, SignedCertificate
 from skep.pki.certificates import verify_csr
 from skep.process.printable import sanitize_line
 

@@ -11,7 +11,7 @@ from manager.routing.dependencies import get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.api_port import STATUS_PATH, ApiPortStatus
+from skep.api.types.auth.api_port import STATUS_PATH, ApiPortStatus
 
 Env = Annotated[ApiPortEnv, Depends(get_cluster_env)]
 

@@ -13,7 +13,7 @@ from manager.loops.term import Term
 from protos import calls
 from protos.call import decode_value
 from protos.skep.v1 import api_port_pb2 as wire
-from skep.api.types.api_port import ApiPortReport
+from skep.api.types.auth.api_port import ApiPortReport
 
 
 async def sign(

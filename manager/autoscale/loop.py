@@ -35,8 +35,8 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.autoscale import AutoscalePolicy, get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX
-from skep.api.types.autoscale import ScalingDecision
-from skep.api.types.gateway import GatewayReport
+from skep.api.types.cluster.autoscale import ScalingDecision
+from skep.api.types.networking.gateway import GatewayReport
 from skep.process.clock import Clock
 from skep.process.times import to_api_time
 

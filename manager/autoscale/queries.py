@@ -14,7 +14,7 @@ from manager.outbound.metrics_provider import MetricsProvider
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.labels.autoscale import AutoscalePolicy
-from skep.api.types.autoscale import Metric
+from skep.api.types.cluster.autoscale import Metric
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line
 from skep.process.tasks import cancel

@@ -10,7 +10,7 @@ from manager.autoscale.status import AutoscaleEnv, inspect_autoscaler, list_auto
 from manager.routing.dependencies import get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.cluster.autoscale import AutoscalerStatus
 
 Env = Annotated[AutoscaleEnv, Depends(get_cluster_env)]
 

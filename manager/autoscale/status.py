@@ -16,7 +16,7 @@ from manager.state.refs import resolve_service
 from skep.api.errors import NotFound
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX
-from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.cluster.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState
 
 

@@ -41,8 +41,8 @@ from skep.api.behavior_changes.v0_4 import JOINS_BEHIND_NAT
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
 from skep.api.swarm_errors import InvalidJoinToken, NoLeader
+from skep.api.types.networking.wireguard import WireGuardPhase
 from skep.api.types.nodes import NodeRole, has_engine
-from skep.api.types.wireguard import WireGuardPhase
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.tokens import format_unlock_key
 from skep.pki.trust import JOINING_IDENTITY

@@ -14,7 +14,7 @@ from manager.data.restores.driver import RestoreDriver
 from manager.data.stack_copies.driver import DataCopyDriver
 from manager.data.trials.driver import TrialDriver
 from manager.state.objects.volume_operation import UPGRADE
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 def create_drivers() -> Mapping[str, Driver]:

@@ -26,7 +26,7 @@ from manager.feature import FeatureEnv, ManagerFeature
 from manager.images.tracker import ImageTracker
 from manager.loops.term import Term
 from manager.state.backup_codec import BackupCodec
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 @dataclass(frozen=True, kw_only=True)

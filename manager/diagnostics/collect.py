@@ -14,7 +14,7 @@ from manager.tunnel.broadcast import call_node
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.errors import Unavailable
-from skep.api.types.diagnostics import (
+from skep.api.types.monitoring.diagnostics import (
     CLUSTER_DIAGNOSTICS_TIMEOUT_S,
     MAX_PART_BYTES,
     MIN_PART_BYTES,

@@ -12,7 +12,7 @@ from skep.api.access.principal import encode_principal
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.types.diagnostics import CLUSTER_DIAGNOSTICS_PATH, NodeDiagnosticsResult
+from skep.api.types.monitoring.diagnostics import CLUSTER_DIAGNOSTICS_PATH, NodeDiagnosticsResult
 
 router = APIRouter()
 

@@ -60,8 +60,8 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import NotFound, SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.traffic import TrafficReport
-from skep.api.types.usage import UsageReport
+from skep.api.types.monitoring.traffic import TrafficReport
+from skep.api.types.monitoring.usage import UsageReport
 from skep.api.wire_version import supported_version
 from skep.process.clock import Clock
 from skep.process.feed import Feed

@@ -9,7 +9,7 @@ import msgspec
 from manager.dispatcher.core.assign import AssignmentChange
 from protos.skep.v1.dispatcher_pb2 import ApiValue, AssignmentKind, AssignmentsMessage
 from skep.api.errors import InvalidArgument, Unsupported
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskStatus
 from skep.api.wire_version import VERSION, required_version

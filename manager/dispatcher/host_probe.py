@@ -6,7 +6,7 @@ import asyncio
 import errno
 import socket
 
-from skep.api.types.wireguard import is_wireguard_address
+from skep.api.types.networking.wireguard import is_wireguard_address
 
 # The managers' port. On a worker it is closed, so a live kernel responds with a TCP reset.
 _PORT = 2377

@@ -12,8 +12,13 @@ from msgspec.structs import replace
 
 from protos.overlay import change_to_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from skep.api.types.http_options import NO_OPTIONS
-from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
+from skep.api.types.networking.http_options import NO_OPTIONS
+from skep.api.types.networking.overlay import (
+    NetworkUpdate,
+    OverlayService,
+    OverlayUpdate,
+    TargetsChange,
+)
 from skep.process.time_slice import split_into_batches
 
 # The size of a message is estimated in items, where a member or a service counts as one item. This

@@ -13,7 +13,7 @@ from typing import Final
 from manager.dispatcher.core.overlay_assignments import OverlayAssignments
 from manager.dispatcher.core.overlay_networks import OverlayNetworks
 from manager.state.core.query import View
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.process.feed import Feed
 from skep.process.notifier import Notifier
 

@@ -16,7 +16,7 @@ from manager.state.queries.cluster_network import network_to_api
 from protos import calls
 from protos.overlay import attachment_to_wire, report_from_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate
+from skep.api.types.networking.overlay import AttachmentAddresses, OverlayUpdate
 from skep.transport.server import FeedResponse
 
 # Upper limit of the timeout that a caller of `Settled` may request.

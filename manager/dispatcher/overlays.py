@@ -68,8 +68,8 @@ from manager.state.queries.node_status import (
     is_unreachable,
 )
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.access import AccessScope
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.auth.access import AccessScope
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.process.clock import Clock
 from skep.process.feed import Feed
 from skep.process.notifier import Notifier

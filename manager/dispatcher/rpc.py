@@ -50,7 +50,7 @@ from protos.usage import from_wire as usage_from_wire
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.swarm_errors import CloneRefused, NoLeader
 from skep.api.types.cluster_networks import HostNetworks
-from skep.api.types.node_health import HealthReport
+from skep.api.types.monitoring.node_health import HealthReport
 from skep.api.types.nodes import NodeAvailability as Availability
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.nodes import NodeRole as Role

@@ -7,7 +7,7 @@ from typing import Final
 
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.gateway import streams_only_id
+from skep.api.types.networking.gateway import streams_only_id
 from skep.process.clock import Clock
 
 _POLL_S: Final = 0.05

@@ -13,7 +13,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import Cluster, Manager, Query, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.gateway import GatewayStatus
+from skep.api.types.networking.gateway import GatewayStatus
 
 router = APIRouter()
 

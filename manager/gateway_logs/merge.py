@@ -13,8 +13,8 @@ import msgspec
 
 from manager.gateway_logs.node_log import LogQuery, NodeLog
 from skep.api.gateway_logs import MAX_PAGE_ENTRIES
+from skep.api.types.monitoring.traffic import GatewayLogEntry
 from skep.api.types.nodes import has_engine
-from skep.api.types.traffic import GatewayLogEntry
 from skep.process.tasks import cancel, run_concurrently
 from skep.process.times import from_api_time
 

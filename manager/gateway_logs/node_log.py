@@ -17,7 +17,7 @@ from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import Unavailable
-from skep.api.types.traffic import GatewayLogEntry, GatewayLogPage
+from skep.api.types.monitoring.traffic import GatewayLogEntry, GatewayLogPage
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS, to_api_time
 

@@ -18,7 +18,7 @@ from skep.api.http.bodies import StreamResponse
 from skep.api.http.gateway_logs import FILTER_PARAMETERS, parse_log_filter
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate_objects, get_rights
-from skep.api.types.traffic import GatewayLogEntry
+from skep.api.types.monitoring.traffic import GatewayLogEntry
 
 router = APIRouter()
 

@@ -11,7 +11,7 @@ from manager.state.queries.stacks import NoSuchStack, list_services
 from manager.state.refs import resolve_service
 from skep.api.access.request import AuditedObject
 from skep.api.errors import NotFound
-from skep.api.types.traffic import GatewayLogEntry
+from skep.api.types.monitoring.traffic import GatewayLogEntry
 from skep.process.printable import sanitize_line
 
 

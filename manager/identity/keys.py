@@ -21,7 +21,7 @@ from manager.state.refs import get_cluster
 from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import IDENTITY, FeatureUnavailable
 from skep.api.ids import new_object_id
-from skep.api.types.identity import SigningKeyState, SigningKeyStatus
+from skep.api.types.auth.identity import SigningKeyState, SigningKeyStatus
 
 if TYPE_CHECKING:
     from joserfc.jwk import RSAKey

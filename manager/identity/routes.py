@@ -11,7 +11,7 @@ from manager.identity.keys import list_keys, rotate_key
 from manager.routing.dependencies import Cluster, Query
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.identity import SigningKeyStatus
+from skep.api.types.auth.identity import SigningKeyStatus
 
 router = APIRouter()
 

@@ -34,7 +34,7 @@ from manager.state.objects.node import Node
 from manager.state.queries.local_images import WANTED_COPIES, is_reachable
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     FailedCopy,
     ImageReport,
     KeepOrders,

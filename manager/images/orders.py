@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from manager.dispatcher.agent_sessions import AgentSessions
-from skep.api.types.cluster_images import KeepOrders
+from skep.api.types.distribution.cluster_images import KeepOrders
 from skep.process.feed import Feed
 
 BuildOrders = Callable[[str], KeepOrders | None]

@@ -12,7 +12,7 @@ from manager.images.tracker import ImageTracker
 from manager.loops.term import Term
 from protos import calls
 from protos.skep.v1.images_pb2 import ImagesWatchRequest
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     FailedCopy,
     ImageGrant,
     ImageQuery,
@@ -22,7 +22,7 @@ from skep.api.types.cluster_images import (
     SourceQuery,
     SourceReply,
 )
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery
+from skep.api.types.distribution.image_cleanup import ImageNeed, NeedQuery
 from skep.transport.server import FeedResponse
 
 

@@ -24,7 +24,7 @@ from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Forbidden
 from skep.api.references import parse_normalized
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     ImageGrant,
     ImagePeer,
     ImageQuery,

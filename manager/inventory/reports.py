@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.inventory.core.changes import build_reply, plan_changes
 from manager.state.interface import Store
 from skep.api.errors import InvalidArgument
-from skep.api.types.node_volumes import (
+from skep.api.types.data.node_volumes import (
     MAX_TEXT_LENGTH,
     InventoryReply,
     InventoryReport,

@@ -33,8 +33,8 @@ from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import NotFound
 from skep.api.frames import Stream, pack_frame
 from skep.api.ids import new_object_id
-from skep.api.types.kept_logs import STREAM_PREFIX
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.kept_logs import STREAM_PREFIX
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -19,7 +19,12 @@ from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import NotFound, Unavailable
-from skep.api.types.kept_logs import NODE_PATH, KeptLogSelector, KeptLogSummary, LastLines
+from skep.api.types.monitoring.kept_logs import (
+    NODE_PATH,
+    KeptLogSelector,
+    KeptLogSummary,
+    LastLines,
+)
 from skep.process.times import from_api_time
 
 _READ_TIMEOUT_S: Final = 10.0

@@ -18,7 +18,7 @@ from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, annotate_objects
 from skep.api.stack_patterns import covers_stack
-from skep.api.types.kept_logs import MAX_LISTED, KeptLogSelector, KeptLogSummary
+from skep.api.types.monitoring.kept_logs import MAX_LISTED, KeptLogSelector, KeptLogSummary
 
 router = APIRouter()
 

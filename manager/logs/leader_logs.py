@@ -15,7 +15,7 @@ from protos.skep.v1.logs_pb2 import LogsRequest
 from skep.api.errors import Unavailable
 from skep.api.frames import Stream, pack_frame
 from skep.api.swarm_errors import NoLeader
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.process.backoff import Backoff
 from skep.transport.channel import Channel, Stub
 

@@ -15,7 +15,7 @@ from manager.state.core.query import View
 from manager.state.queries.compatibility import LEVEL_SCHEMA
 from skep.api.errors import Unavailable
 from skep.api.frames import Stream
-from skep.api.types.logs import MAX_SEARCH_LENGTH, LogOptions, StackLogLine
+from skep.api.types.monitoring.logs import MAX_SEARCH_LENGTH, LogOptions, StackLogLine
 from skep.process.time_slice import iter_batches
 from skep.process.times import from_api_time
 

@@ -11,7 +11,7 @@ from manager.logs.core.selection import LogSelector
 from manager.routing.env import ClusterEnv
 from manager.state.refs import resolve_service, resolve_task
 from skep.api.errors import InvalidArgument
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 from skep.api.types.tasks import TaskSpec
 from skep.process.times import SECOND_NS, from_api_time
 

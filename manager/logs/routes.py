@@ -30,7 +30,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
 from skep.api.http.query import Arguments
 from skep.api.http.stream_type import stream_media_type
-from skep.api.types.logs import MAX_SEARCH_LENGTH, LogOptions, StackLogLine
+from skep.api.types.monitoring.logs import MAX_SEARCH_LENGTH, LogOptions, StackLogLine
 from skep.api.versions import get_api_version
 
 Env = Annotated[LogsEnv, Depends(get_cluster_env)]

@@ -28,7 +28,7 @@ from protos.skep.v1.logs_pb2 import (
     LogsPublishRequest,
     LogsRequest,
 )
-from skep.api.types.logs import LogPosition
+from skep.api.types.monitoring.logs import LogPosition
 from skep.transport.server import FeedResponse
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log

@@ -15,7 +15,7 @@ from manager.logs.core.lines import LineSplitter
 from manager.logs.core.merge import LogMerge, Source
 from manager.logs.core.selection import LogSelector
 from manager.state.objects.task import Task
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.process.notifier import Notifier
 
 STALL_TIMEOUT_S = 60.0

@@ -20,7 +20,7 @@ from manager.state.queries.stacks import NoSuchStack, list_services
 from manager.state.refs import resolve_service
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import NotFound
-from skep.api.types.kept_logs import KeptLogSelector, KeptLogSummary, matches_task_ref
+from skep.api.types.monitoring.kept_logs import KeptLogSelector, KeptLogSummary, matches_task_ref
 from skep.process.printable import sanitize_line
 
 

@@ -26,7 +26,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
-from skep.api.types.overview import MemberState
+from skep.api.types.monitoring.overview import MemberState
 from skep.api.types.tasks import TaskState
 from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate

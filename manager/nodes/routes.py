@@ -15,7 +15,7 @@ from manager.routing.object_version import parse_object_version
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
-from skep.api.types.drain_plans import DrainPlan
+from skep.api.types.cluster.drain_plans import DrainPlan
 from skep.api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
 
 router = APIRouter()

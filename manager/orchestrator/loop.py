@@ -67,8 +67,8 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
 from skep.api.labels.table.services import REBALANCE
+from skep.api.types.data.volume_operations import VolumeOperationKind
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice, split_into_batches
 from skep.process.times import SECOND_NS

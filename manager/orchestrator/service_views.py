@@ -49,7 +49,7 @@ from skep.api.behavior_changes.v0_4 import LAST_TASKS_IN_DRAINS, SAFE_UPDATES, U
 from skep.api.behavior_changes.v0_5 import STAND_INS
 from skep.api.behavior_changes.v0_6 import FIRST_TRIES, MONITORED_DELAYS
 from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""

@@ -24,7 +24,7 @@ from manager.state.queries.previews import find_preview
 from manager.state.queries.stacks import find_latest
 from skep.api.audit.recorder import RecordRemoval
 from skep.api.errors import SkepError
-from skep.api.types.volume_steps import DeletePreviewData
+from skep.api.types.data.volume_steps import DeletePreviewData
 from skep.process.backoff import Backoff
 
 log = structlog.get_logger(__name__)

@@ -12,7 +12,7 @@ from manager.routing.dependencies import Cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.environments import PreviewRemoval
+from skep.api.types.deploys.environments import PreviewRemoval
 
 router = APIRouter()
 

@@ -19,7 +19,7 @@ from skep.api.errors import Conflict, Unavailable
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_principal
-from skep.api.types.promotion import NODE_PROMOTION_PATH, PromotionRequest, RunningRelease
+from skep.api.types.deploys.promotion import NODE_PROMOTION_PATH, PromotionRequest, RunningRelease
 
 router = APIRouter()
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from manager.releases.evidence import ReleaseEvidence
 from manager.releases.judge import is_recent_error
 from manager.reporting.traffic_verdicts import TrafficProblem, TrafficVerdicts
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 DETECTION_NS: Final = 20 * SECOND_NS

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.remedies import MAX_REMEDY_LENGTH, append_remedy
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
 from skep.process.printable import sanitize_line
 from skep.process.times import DAY_NS, SECOND_NS

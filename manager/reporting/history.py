@@ -17,7 +17,7 @@ from typing import Final, Literal
 from msgspec import Struct, msgpack
 from msgspec.structs import astuple, replace
 
-from skep.api.types.usage import Usage
+from skep.api.types.monitoring.usage import Usage
 
 FINE_STEP_S: Final = 30
 COARSE_STEP_S: Final = 300

@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 
 RETENTION_S: Final = 3600
 

@@ -12,10 +12,10 @@ from manager.reporting.history import FINE_STEP_S, History
 from manager.reporting.stats_series import RETENTION_S, SeriesTable, TimedSample
 from manager.reporting.traffic_store import TrafficStore
 from manager.state.core.query import View
-from skep.api.types.cluster_stats import NodeDisk
+from skep.api.types.monitoring.cluster_stats import NodeDisk
+from skep.api.types.monitoring.traffic import TrafficReport
+from skep.api.types.monitoring.usage import UsageReport, UsageSample
 from skep.api.types.nodes import has_engine
-from skep.api.types.traffic import TrafficReport
-from skep.api.types.usage import UsageReport, UsageSample
 
 STEP_S: Final = FINE_STEP_S
 TASK_STEP_S: Final = 300

@@ -14,7 +14,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount, StatusClass
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestCount, StatusClass
 
 WEIGHT_SCALE: Final = 1 << 10
 """The weight of a whole count. A share of a count is the packed count times a smaller weight."""

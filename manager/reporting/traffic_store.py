@@ -24,8 +24,8 @@ from manager.reporting.traffic_steps import OpenSteps
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import find_revision_number
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import MAX_REPORT_ROWS, MAX_REPORT_WINDOW_S, TrafficReport
+from skep.api.types.monitoring.traffic import MAX_REPORT_ROWS, MAX_REPORT_WINDOW_S, TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 
 STEP_S: Final = 15
 MAX_TASK_ROWS_PER_S: Final = 2000

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 
 ERROR_RATE: Final = "error-rate"
 SLOW_RESPONSES: Final = "slow-responses"

@@ -25,8 +25,8 @@ from manager.rollouts.core.traffic import current_period
 from manager.rollouts.series.core.recorder import SeriesRecorder
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
-from skep.api.types.gateway import RequestCount, Side
-from skep.api.types.rollouts import RolloutCheck, RolloutSide
+from skep.api.types.deploys.rollouts import RolloutCheck, RolloutSide
+from skep.api.types.networking.gateway import RequestCount, Side
 
 _PERCENT: Final = 100
 

@@ -17,7 +17,7 @@ from manager.rollouts.collector import RolloutCollector, RolloutMetrics, get_rol
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.queries.rollouts import is_halted
-from skep.api.types.rollouts import RolloutSide
+from skep.api.types.deploys.rollouts import RolloutSide
 
 _Sample = tuple[str, tuple[str, ...], float | None]
 """A gauge's name, its label values, and its value, which is None if unknown."""

@@ -37,7 +37,7 @@ from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.types.rollouts import (
+from skep.api.types.deploys.rollouts import (
     RolloutCheck,
     RolloutResult,
     RolloutSeries,

@@ -24,7 +24,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
+from skep.api.types.deploys.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 RetryRollout = Callable[[RolloutsEnv, str, Principal], Awaitable[RolloutStatus]]

@@ -18,7 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.runs import LEASE_S
+from skep.api.types.cluster.runs import LEASE_S
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -18,7 +18,7 @@ from manager.state.objects.task import Task
 from manager.state.refs import resolve_service, resolve_task
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.ids import new_object_id
-from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
+from skep.api.types.cluster.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
 from skep.api.types.tasks import TaskState
 
 

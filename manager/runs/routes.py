@@ -11,7 +11,7 @@ from manager.runs import operations
 from manager.runs.operations import RunsEnv
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
+from skep.api.types.cluster.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
 
 Env = Annotated[RunsEnv, Depends(get_cluster_env)]
 

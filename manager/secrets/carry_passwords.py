@@ -57,7 +57,7 @@ from skep.api.ids import new_object_id
 from skep.api.labels.secret_variables import VariableSource
 from skep.api.labels.table.secrets import ROTATE, SEALED
 from skep.api.password_places import Account
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.services import ServiceSpec
 
 

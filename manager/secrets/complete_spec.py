@@ -15,9 +15,9 @@ from manager.state.objects.secret import Secret
 from skep.api.access.ownership import choose_owner
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> SecretSpec:

@@ -49,7 +49,7 @@ from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.principal import SYSTEM
-from skep.api.types.contents import RotateResponse
+from skep.api.types.deploys.contents import RotateResponse
 
 _LEADER: Final = Initiator()
 

@@ -18,8 +18,8 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import get_kind_name, get_original_name, is_older_version
 from manager.state.queries.specs_in_use import task_specs_in_use
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 
 class ExpiringVersion(Struct, frozen=True):

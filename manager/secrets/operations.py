@@ -54,7 +54,7 @@ from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.secrets import ROTATE
 from skep.api.paging import Page, PageRequest
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.objects import ClusterObject, IDResponse
 from skep.api.types.secrets import SecretSpec
 

@@ -34,7 +34,7 @@ from manager.state.queries.secret_versions import (
     list_versions,
 )
 from manager.state.refs import resolve
-from skep.api.types.contents import HistoryEntry, RotationErrors, RotationStatus, VersionUse
+from skep.api.types.deploys.contents import HistoryEntry, RotationErrors, RotationStatus, VersionUse
 from skep.process.times import to_api_time
 
 _NAMES_PER_YIELD: Final = 50

@@ -42,7 +42,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
 from skep.api.labels.table.secrets import SEALED, SealedForm
-from skep.api.types.contents import RevokedVersion, RevokeResponse
+from skep.api.types.deploys.contents import RevokedVersion, RevokeResponse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -36,7 +36,7 @@ from manager.state.queries.stacks import keeps_old_behavior
 from skep.api.access.principal import Principal
 from skep.api.behavior_changes.v0_6 import FAILED_ROLLBACK_TARGETS, IMMEDIATE_SECRET_ROLLBACKS
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.contents import Cause, RotateResponse
+from skep.api.types.deploys.contents import Cause, RotateResponse
 
 _MAX_LISTED_NUMBERS: Final = 20
 

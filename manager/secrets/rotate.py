@@ -45,7 +45,7 @@ from skep.api.ids import new_object_id
 from skep.api.labels.change_mode import get_change_signal
 from skep.api.labels.secret_variables import to_variable_value
 from skep.api.labels.table.secrets import EXPIRES
-from skep.api.types.contents import (
+from skep.api.types.deploys.contents import (
     Cause,
     ContentVersion,
     PlannedUpdate,

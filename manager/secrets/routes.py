@@ -42,7 +42,7 @@ from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.types.configs import Config
-from skep.api.types.contents import (
+from skep.api.types.deploys.contents import (
     ContentVersion,
     HistoryEntry,
     RevokeRequest,

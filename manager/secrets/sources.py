@@ -34,8 +34,8 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.contents import Cause, RotateResponse
-from skep.api.types.overview import Finding
+from skep.api.types.deploys.contents import Cause, RotateResponse
+from skep.api.types.monitoring.overview import Finding
 from skep.api.types.secrets import SecretSpec
 from skep.process.clock import Clock
 from skep.vault.core import sources as vault_labels

@@ -19,10 +19,10 @@ from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.http.bodies import build_json_decoder, read_body, replay_body
 from skep.api.http.query import get_arguments
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.contents import ContentVersion
+from skep.api.types.deploys.contents import ContentVersion
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.swarm import SwarmSpec
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {

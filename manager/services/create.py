@@ -44,8 +44,8 @@ from skep.api.ids import new_object_id
 from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.services import CLEANS_DATA
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 _GENERATED_NAME_ID_LENGTH = 10
 

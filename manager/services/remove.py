@@ -10,7 +10,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.revisions import delete_revisions
 from manager.state.queries.stacks import delete_history_if_empty
 from manager.state.refs import resolve_service
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 async def remove_service(env: ClusterEnv, ref: str) -> None:

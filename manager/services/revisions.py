@@ -48,8 +48,8 @@ from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.revisions import RevisionDiff, ServiceRevision
-from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.deploys.revisions import RevisionDiff, ServiceRevision
+from skep.api.types.deploys.rollouts import RolloutStatus
 from skep.api.types.services import ServiceUpdateResponse
 from skep.process.times import to_api_time
 

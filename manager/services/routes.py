@@ -29,8 +29,8 @@ from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.http.query import Arguments
-from skep.api.types.revisions import RevisionDiff, ServiceRevision
-from skep.api.types.service_volumes import ServiceVolumes
+from skep.api.types.data.service_volumes import ServiceVolumes
+from skep.api.types.deploys.revisions import RevisionDiff, ServiceRevision
 from skep.api.types.services import (
     Service,
     ServiceCreateResponse,

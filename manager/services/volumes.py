@@ -25,8 +25,8 @@ from manager.state.objects.service import Service
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve_service
-from skep.api.types.node_volumes import VolumeStorage
-from skep.api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
+from skep.api.types.data.node_volumes import VolumeStorage
+from skep.api.types.data.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
 
 _MAX_SLOTS: Final = 20
 _MAX_NODES: Final = 5

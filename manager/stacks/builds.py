@@ -12,8 +12,8 @@ from manager.routing.env import ClusterEnv
 from manager.stacks.core.builds import plan_builds
 from manager.state.queries.node_status import is_live
 from manager.state.queries.scopes import get_image_namespace
-from skep.api.types.assignments import Confinement
-from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.deploys.stack_builds import BuildPlanRequest, PlannedBuild
 
 
 @dataclass(frozen=True, kw_only=True)

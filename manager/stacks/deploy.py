@@ -56,9 +56,9 @@ from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.hazards import describe_stop, list_unaccepted
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import describe_stop, list_unaccepted
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.stacks import (
     DeployState,
     FailedTask,
     StackDeployRequest,

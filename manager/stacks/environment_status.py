@@ -11,7 +11,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import find_latest, list_services
 from manager.state.queries.task_state import counts_as_running
-from skep.api.types.environments import EnvironmentStatus
+from skep.api.types.deploys.environments import EnvironmentStatus
 from skep.process.times import to_api_time
 
 

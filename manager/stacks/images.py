@@ -15,8 +15,8 @@ from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.image_registry import get_registry
 from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv, check_changes
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.deploys.stacks import StackDeployRequest
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest
 
 
 class StackImages(Struct, frozen=True):

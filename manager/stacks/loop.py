@@ -29,7 +29,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.stacks import delete_history_if_empty, find_latest, list_services
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice
 from skep.process.times import HOUR_NS, SECOND_NS

@@ -34,7 +34,7 @@ from manager.reporting.object_events import ObjectEvent
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.apply import StoreEvent
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
-from skep.api.types.stacks import DeployState, ServiceState
+from skep.api.types.deploys.stacks import DeployState, ServiceState
 
 _MAX_ERRORS: Final = 20
 _NEEDS_USER: Final = frozenset({ServiceState.PAUSED, ServiceState.HALTED})

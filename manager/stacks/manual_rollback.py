@@ -37,8 +37,8 @@ from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.hazards import describe_stop, list_unaccepted
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import describe_stop, list_unaccepted
+from skep.api.types.deploys.stacks import (
     ABORTED_BY,
     DeployState,
     StackDeployResponse,

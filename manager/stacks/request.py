@@ -26,8 +26,8 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument, PermissionDenied, SkepError, Unavailable
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackDeployRequest, StackSpec
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackSpec
 
 
 async def admit_request(env: RolloutsEnv, request: StackDeployRequest) -> StackDeployRequest:

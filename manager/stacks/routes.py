@@ -31,9 +31,9 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
-from skep.api.types.revisions import RevisionDiff, ServiceRollbackPlan
-from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
-from skep.api.types.stacks import (
+from skep.api.types.deploys.revisions import RevisionDiff, ServiceRollbackPlan
+from skep.api.types.deploys.stack_builds import BuildPlanRequest, PlannedBuild
+from skep.api.types.deploys.stacks import (
     StackDefaults,
     StackDeployRequest,
     StackDeployResponse,

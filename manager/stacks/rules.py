@@ -26,8 +26,8 @@ from skep.api.behavior_changes import v0_4, v0_5, v0_6
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.services import BUILT_FILES, BUILT_WITH
+from skep.api.types.deploys.stacks import StackDefaults, StackProject
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults, StackProject
 from skep.api.types.tasks import TaskStatus
 
 

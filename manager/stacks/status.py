@@ -42,8 +42,8 @@ from manager.state.queries.stacks import (
 )
 from manager.tasks.index_cache import TaskIndexCache
 from skep.api.errors import NotFound
-from skep.api.types.revisions import RevisionDiff
-from skep.api.types.stacks import (
+from skep.api.types.deploys.revisions import RevisionDiff
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     DeployPhase,
     DeployState,

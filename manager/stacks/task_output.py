@@ -30,7 +30,7 @@ from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.api.frames import HEADER, Stream
 from skep.api.types.containers import Health
-from skep.api.types.stacks import FailedTask, ServiceState, StackStatus
+from skep.api.types.deploys.stacks import FailedTask, ServiceState, StackStatus
 from skep.process.clock import Clock
 from skep.process.stack_traces import SEARCHED_LINES
 from skep.process.tasks import wait_first

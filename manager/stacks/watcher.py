@@ -19,7 +19,7 @@ from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
-from skep.api.types.stacks import FailedTask, WatchState
+from skep.api.types.deploys.stacks import FailedTask, WatchState
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -27,7 +27,7 @@ from skep.api.compatibility import Compatibility, limit_level_for_client
 from skep.api.http.bodies import BufferedResponse, EmptyResponse, JsonResponse, StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.swarm_errors import SwarmNotLocked
-from skep.api.types.cluster_status import ClusterStatus
+from skep.api.types.monitoring.cluster_status import ClusterStatus
 from skep.api.types.swarm import DEMOTED_HEADER, SwarmSpec
 from skep.process.tasks import run_to_completion
 

@@ -10,7 +10,7 @@ from manager.raft.core.managers import RaftMember
 from manager.raft.member_status import RaftMemberStatus
 from manager.routing.env import ManagerEnv
 from skep.api.errors import SkepError
-from skep.api.types.cluster_status import ClusterStatus, ManagerReport
+from skep.api.types.monitoring.cluster_status import ClusterStatus, ManagerReport
 
 _STALLED = "it answers, but applies no changes: see its log, its disk and its link to the leader"
 

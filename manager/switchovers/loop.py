@@ -21,7 +21,7 @@ from manager.state.objects.service import Service
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Unavailable
-from skep.api.types.volume_steps import RunSwitchover, StepDone
+from skep.api.types.data.volume_steps import RunSwitchover, StepDone
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

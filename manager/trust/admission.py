@@ -32,8 +32,8 @@ from manager.trust.core.checks import (
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.references import Reference
+from skep.api.types.distribution.trust import Signer, TrustMode, TrustPolicy
 from skep.api.types.services import ServiceSpec
-from skep.api.types.trust import Signer, TrustMode, TrustPolicy
 from skep.process.tasks import wait_first
 from skep.registry.access import check_registry
 from skep.signatures.core.rules import RuleMatch

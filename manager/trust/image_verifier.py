@@ -9,7 +9,7 @@ from typing import Self
 
 from manager.trust.admission import SignedImage
 from skep.api.references import Reference
-from skep.api.types.trust import Signer
+from skep.api.types.distribution.trust import Signer
 from skep.process.clock import Clock
 from skep.registry.client import HttpRegistry
 from skep.registry.config_file import RegistryConfig, read_registry_config

@@ -23,7 +23,12 @@ from manager.trust.core.checks import get_policy, record_check
 from manager.trust.core.findings import describe_outdated_nodes
 from skep.api.errors import NotFound
 from skep.api.references import parse_normalized
-from skep.api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
+from skep.api.types.distribution.trust import (
+    ImageVerdict,
+    TrustMode,
+    TrustPolicy,
+    TrustPolicyResponse,
+)
 from skep.signatures.core.rules import find_rule, normalize_repository
 from skep.signatures.verifier import validate_installed_policy
 

@@ -11,7 +11,7 @@ from manager.trust.admission import TrustEnv
 from manager.trust.policy import apply_policy, explain_verdict, inspect_policy, remove_policy
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.trust import ImageVerdict, TrustPolicy, TrustPolicyResponse
+from skep.api.types.distribution.trust import ImageVerdict, TrustPolicy, TrustPolicyResponse
 
 Env = Annotated[TrustEnv, Depends(get_cluster_env)]
 

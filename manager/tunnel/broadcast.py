@@ -18,7 +18,7 @@ from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.types.image_cleanup import NodeFailure
+from skep.api.types.distribution.image_cleanup import NodeFailure
 from skep.api.types.nodes import NodeState, has_engine
 from skep.process.printable import sanitize_line
 from skep.process.streams import read_within_limit

@@ -8,8 +8,8 @@ from typing import Protocol
 
 from manager.dispatcher.agent_sessions import AgentSessions
 from skep.api.errors import Conflict, Unavailable
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.process.feed import Feed
 
 _MAX_QUEUED_ORDERS = 10_000

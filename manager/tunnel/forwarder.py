@@ -32,8 +32,8 @@ from skep.api.http.bodies import EncodedJsonResponse, cancel_on_disconnect
 from skep.api.http.principals import delegate_audit, get_access_request
 from skep.api.http.query import get_arguments
 from skep.api.http.rendering import redact
+from skep.api.types.deploys.stack_builds import BUILD_PATH
 from skep.api.types.nodes import NodeState
-from skep.api.types.stack_builds import BUILD_PATH
 
 
 class TunnelForwarder:

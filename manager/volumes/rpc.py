@@ -18,7 +18,7 @@ from manager.volumes.core.publications import apply_report, list_assigned_volume
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import VolumesWatchRequest
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
-from skep.api.types.node_volumes import InventoryReply, InventoryReport
+from skep.api.types.data.node_volumes import InventoryReply, InventoryReport
 
 
 async def watch(

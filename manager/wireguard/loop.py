@@ -36,8 +36,8 @@ from manager.wireguard.core.rotation import approve_keys, is_key_due
 from manager.wireguard.feed import PeerFeed
 from skep.api.errors import Conflict, InvalidArgument, Unsupported
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_KEY_ROTATION, WIREGUARD_PORT
-from skep.api.types.wireguard import WireGuardPhase
-from skep.api.types.wireguard_sync import WireGuardReport, WireGuardWatchRequest
+from skep.api.types.networking.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard_sync import WireGuardReport, WireGuardWatchRequest
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first

@@ -22,7 +22,7 @@ from manager.wireguard.core.settings import check_disable, check_wireguard_label
 from manager.wireguard.core.status import build_status
 from skep.api.errors import Conflict
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
-from skep.api.types.wireguard_status import WireGuardStatus
+from skep.api.types.networking.wireguard_status import WireGuardStatus
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -22,8 +22,8 @@ from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.labels.table.wireguard import WIREGUARD_PORT
-from skep.api.types.wireguard import WireGuardPhase
-from skep.api.types.wireguard_status import WireGuardStatus, WireGuardSupport
+from skep.api.types.networking.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard_status import WireGuardStatus, WireGuardSupport
 from skep.process.printable import sanitize_line
 
 Env = Annotated[operations.WireGuardEnv, Depends(get_cluster_env)]

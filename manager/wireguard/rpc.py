@@ -11,7 +11,7 @@ from manager.feature import on_leader
 from manager.loops.term import Term
 from manager.wireguard.loop import WireGuardLoop
 from protos import calls
-from skep.api.types.wireguard_sync import WireGuardReport, WireGuardWatchRequest
+from skep.api.types.networking.wireguard_sync import WireGuardReport, WireGuardWatchRequest
 from skep.transport.server import FeedResponse
 
 

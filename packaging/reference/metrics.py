@@ -28,15 +28,15 @@ from manager.server.metrics import RAFT_GAUGES, collect_store_gauges, read_disk_
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from reference.markdown import format_table
-from skep.api.types.cluster_stats import (
+from skep.api.types.monitoring.cluster_stats import (
     NodeStats,
     ResourceAmount,
     ResourceUsage,
     ServiceStats,
     TaskStats,
 )
-from skep.api.types.gateway import RequestCount
-from skep.api.types.node_health import HealthReport, NodeProblem
+from skep.api.types.monitoring.node_health import HealthReport, NodeProblem
+from skep.api.types.networking.gateway import RequestCount
 from skep.process.clock import SystemClock
 
 _INTRODUCTION = """\

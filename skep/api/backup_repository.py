@@ -20,7 +20,7 @@ import msgspec
 
 from skep.api.env_files import decode_text, map_literal_values, parse_env_secret
 from skep.api.errors import InvalidArgument
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 
 CLUSTER_KEY_VARIABLE: Final = "SKEP_CLUSTER_KEY"
 _LIMIT_BYTES: Final = 512 << 10

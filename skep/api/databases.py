@@ -12,7 +12,7 @@ from typing import Final
 from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, DatabaseKind
 from skep.api.labels.table.services import BUILT_DATABASE
 from skep.api.mount_targets import clean_target, is_system_path
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.cluster.runs import ONE_OFF_LABEL
 
 _IMAGE: Final = re.compile(
     r"(?:^|/)(?:postgres(?:ql)?|postgis|pgvector|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb|"

@@ -16,7 +16,7 @@ from skep.api.mount_targets import clean_target
 from skep.api.recipes.recipe import RECIPES
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerConfig, HealthConfig
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 
 _PUBLIC_VARIABLES: Final = frozenset(
     name

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from skep.api.types.stacks import FieldChange
+from skep.api.types.deploys.stacks import FieldChange
 
 _LIST_KEYS: Final = {"Secrets": "SecretName", "Configs": "ConfigName", "Networks": "Target"}
 """The key field by which the items of each list are matched, instead of by position."""

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 
 EMBEDDED_DNS: Final = "127.0.0.11"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 
 REASON_BY_FAULT: Final = {
     PathFault.SILENT: "path-silent",

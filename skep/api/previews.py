@@ -11,8 +11,8 @@ from typing import Final
 
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
 from skep.api.types.containers import Mount
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.volume_steps import STAGING_PREFIX
+from skep.api.types.data.volume_steps import STAGING_PREFIX
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 PREVIEW_LABEL: Final = "internal.skep.preview"
 

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from skep.api.access.redaction import HIDDEN, hide_in_text
 from skep.api.field_changes import diff_values
 from skep.api.labels.registry import find_label
+from skep.api.types.deploys.stacks import IMAGE_LABEL, NAMESPACE_LABEL, FieldChange, StackChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, FieldChange, StackChange
 
 _TASK: Final = "TaskTemplate."
 _CONTAINER: Final = f"{_TASK}ContainerSpec."

@@ -11,7 +11,7 @@ from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.traefik import get_direct_task_port
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.readiness import ANY_PORT, MAX_PORTS, PortState, ReadinessReport
+from skep.api.types.deploys.readiness import ANY_PORT, MAX_PORTS, PortState, ReadinessReport
 
 # 5000 and 9000 are missing on purpose: log collectors and FastCGI servers use them too.
 _WEB_PORTS: Final = frozenset({80, 3000, 8000, 8080})

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias, get_args
 
 from msgspec import NODEFAULT, Struct, structs
 
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import NodeDescription, PluginDescription
 from skep.api.types.tasks import TaskStatus

@@ -29,7 +29,8 @@ from skep.api.errors import Conflict
 from skep.api.labels.table.databases import DATABASE, DATABASE_PATH
 from skep.api.labels.table.services import BUILT_DATABASE, SHARED_FOLDERS, VOLUME_USE
 from skep.api.mount_targets import clean_target, is_system_path
-from skep.api.types.claims import (
+from skep.api.types.containers import Mount
+from skep.api.types.data.claims import (
     EXCLUSIVE_LABEL,
     PRIVATE_LABEL,
     SINGLE_LABEL,
@@ -37,7 +38,6 @@ from skep.api.types.claims import (
     describe_data,
     describe_outside_writer,
 )
-from skep.api.types.containers import Mount
 
 GUARD_LABELS: Final = (SINGLE_LABEL, EXCLUSIVE_LABEL, PRIVATE_LABEL)
 _DATABASE_LABEL: Final = "internal.skep.built-database"

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from skep.api.types.stacks import DIRTY_SUFFIX, CommitOrder, ProjectOrigin
+from skep.api.types.deploys.stacks import DIRTY_SUFFIX, CommitOrder, ProjectOrigin
 from skep.process.times import SECOND_NS
 from skep.process.version import find_git_dir, read_head
 

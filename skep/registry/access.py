@@ -15,7 +15,7 @@ from skep.api.access.repositories import lists_registry
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
 from skep.api.references import DEFAULT_DOMAIN
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.registry.core.auth import is_local_host
 
 _LOOKUP_TIMEOUT_S: Final = 10

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from skep.api.types.trust import Signer, TrustPolicy
+from skep.api.types.distribution.trust import Signer, TrustPolicy
 from skep.process.clock import Clock
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
 from skep.signatures.core.evaluation import KeylessCandidate, evaluate_signatures

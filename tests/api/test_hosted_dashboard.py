@@ -32,8 +32,8 @@ from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import TlsFiles
 from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.discovery import PluginDirectories
-from skep.api.types.access import AccessPolicy, CredentialKind, Grant
-from skep.api.types.providers import LoginProvider
+from skep.api.types.auth.access import AccessPolicy, CredentialKind, Grant
+from skep.api.types.auth.providers import LoginProvider
 from skep.dashboard.core.sessions import PAD_BYTES, split_token
 from skep.dashboard.hosted.app import HostedDashboard
 from skep.dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS

@@ -34,7 +34,7 @@ from skep.api.http.principals import get_access_request, get_principal
 from skep.api.http.routing import Router
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import ServerTls, TlsFiles
-from skep.api.types.access import AccessPolicy, CredentialKind, Grant
+from skep.api.types.auth.access import AccessPolicy, CredentialKind, Grant
 from skep.pki.certificates import to_der, to_pem
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
 from tests.api.tls_server import AUTHORITY, AUTHORITY_KEY, TOKEN, Source

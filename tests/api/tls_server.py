@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from manager.access.logins.certificates import create_authority
 from skep.api.access.credentials import compute_credential_id
-from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
+from skep.api.types.auth.access import AccessPolicy, Credential, CredentialKind, User
 
 AUTHORITY, AUTHORITY_KEY = create_authority(int(time.time()))
 TOKEN = "skep_" + "1" * 64

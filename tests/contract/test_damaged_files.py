@@ -38,9 +38,9 @@ from manager.startup.bootstrap import bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.directory import StateDirectory
 from skep.api.errors import SkepError
-from skep.api.types.api_port import ApiPortOrder, SignedCertificate
+from skep.api.types.auth.api_port import ApiPortOrder, SignedCertificate
+from skep.api.types.networking.wireguard import WireGuardConfig
 from skep.api.types.plugins import PluginConfig
-from skep.api.types.wireguard import WireGuardConfig
 from tests.fakes.clock import FakeClock
 from tests.fakes.damage import DAMAGES, read_tree
 from tests.unit.agent.kept_logs.world import World, encode

@@ -20,7 +20,7 @@ from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases
 from skep.api.errors import NoSuchImage
 from skep.api.labels.table.secrets import CHANGE_MODE
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import LEASE_EXPIRING, TaskSpec, TaskState, TaskStatus

@@ -41,7 +41,7 @@ from skep.api.oidc.client import ProviderClient
 from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.outbound import route
 from skep.api.references import parse_normalized
-from skep.api.types.providers import LoginProvider, Provider
+from skep.api.types.auth.providers import LoginProvider, Provider
 from skep.api.types.registry import AuthConfig
 from skep.process.clock import SystemClock
 from skep.registry.client import HttpRegistry

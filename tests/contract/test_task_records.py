@@ -6,7 +6,7 @@ import pytest
 
 from agent.executor.task_storage import StoredRecords, TaskRecord
 from agent.tasks.task_database import TaskDatabase
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.sim.cluster.disk import Disk, SimulatedTaskRecords

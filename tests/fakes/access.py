@@ -15,7 +15,7 @@ from skep.api.access.request import AccessRequest, AccessResult
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.process.notifier import Notifier
 
 

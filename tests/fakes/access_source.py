@@ -1,7 +1,14 @@
 """A policy, users and credentials that a test sets directly."""
 
 from skep.api.access.principal import Principal, PrincipalKind
-from skep.api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
+from skep.api.types.auth.access import (
+    AccessPolicy,
+    AccessScope,
+    Credential,
+    CredentialKind,
+    Grant,
+    User,
+)
 
 SCOPES = [
     AccessScope(Name="shop", Stacks=["web", "api"]),

@@ -28,7 +28,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.state.objects.certificate import Certificate, certificate_id
 from manager.swarm.update import RotationFlags, update_swarm
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.networking.gateway import HttpRoute
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.tasks import cancel

@@ -13,14 +13,14 @@ from agent.secrets.env import IdentityToken
 from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.connections import ConnectionCounts
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.node_health import HealthReport
+from skep.api.types.deploys.connections import ConnectionCounts
+from skep.api.types.monitoring.node_health import HealthReport
+from skep.api.types.monitoring.traffic import TrafficReport
+from skep.api.types.monitoring.usage import UsageReport
+from skep.api.types.networking.gateway import GatewayReport
+from skep.api.types.networking.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.nodes import NodeAvailability, NodeRole
-from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.tasks import TaskStatus
-from skep.api.types.traffic import TrafficReport
-from skep.api.types.usage import UsageReport
 from skep.pki.channels import Credentials
 from tests.fakes.link import FakeConnection, fake_link
 from tests.fakes.manager_wire import ManagerWire

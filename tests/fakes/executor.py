@@ -11,7 +11,7 @@ from agent.executor.core.task_to_container import TaskContainer
 from agent.executor.interface import ExitStatus, RunningContainer
 from engine.containers.task_restart import RestartChannel
 from skep.api.errors import NoSuchContainer, SkepError
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.writers import WriteConflict
 
 

@@ -9,8 +9,8 @@ from itertools import count
 from engine.gateway.core.route import ProxyRoute
 from engine.overlay.ports.overlay import NftTransaction
 from skep.api.errors import Internal, SkepError
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
 from tests.fakes.overlay import FakeNftRunner
 
 _COMMAND = re.compile(r"^(add|delete) (table|element) inet (\S+)(?: (\S+) \{ (.*) \})?$", re.M)

@@ -9,7 +9,7 @@ from random import Random
 
 from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout
-from skep.api.types.gateway import (
+from skep.api.types.networking.gateway import (
     LATENCY_BOUNDS_MS,
     GatewayReport,
     RequestCount,

@@ -12,7 +12,7 @@ from joserfc.jwk import ECKey, Key, KeySet, RSAKey
 
 from manager.access.oidc.core.tokens import IdToken, verify_id_token
 from skep.api.oidc.discovery import ProviderUnavailable
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 
 TENANT = "11111111-2222-3333-4444-555555555555"
 ENTRA_GROUP = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"

@@ -9,7 +9,7 @@ from typing import Self
 from manager.trust.admission import SignedImage
 from skep.api.errors import Forbidden, Internal, NotFound
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.trust import Signer
+from skep.api.types.distribution.trust import Signer
 
 
 class FakeImageVerifier:

@@ -16,8 +16,8 @@ from protos.skep.v1.identity_pb2 import IssueTokenResponse
 from protos.skep.v1.logs_pb2 import LogsOrder
 from protos.skep.v1.overlay_pb2 import SettledResponse
 from skep.api.types.cluster_networks import HostNetworks
-from skep.api.types.logs import LogPosition
-from skep.api.types.node_health import HealthReport
+from skep.api.types.monitoring.logs import LogPosition
+from skep.api.types.monitoring.node_health import HealthReport
 from skep.api.types.nodes import NodeDescription
 from skep.api.wire_version import VERSION
 

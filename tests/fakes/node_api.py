@@ -32,7 +32,7 @@ from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.app import Api
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant, Quota
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Entitlement, Grant, Quota
 from tests.fakes.node import Daemon, Machine
 
 STACK_LABEL = "com.docker.stack.namespace"

@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 from agent.overlay.sync import OverlaySync
 from skep.api.errors import Internal
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.connections import ConnectionCounts
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+from skep.api.types.deploys.connections import ConnectionCounts
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from skep.process.clock import Clock
 
 

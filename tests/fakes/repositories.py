@@ -9,7 +9,7 @@ from itertools import count
 
 import msgspec
 
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     BackUpVolume,
     BackUpVolumes,
     CheckRepository,

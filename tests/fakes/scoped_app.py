@@ -15,7 +15,7 @@ from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal
 from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from tests.fakes.access import user
 from tests.fakes.manager_app import create_test_app
 from tests.fakes.small_cluster import SmallCluster

@@ -43,7 +43,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import Registration
 from skep.api.errors import SkepError
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.nodes import EngineDescription, NodeDescription
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import ReloadStatus, TaskState, TaskStatus

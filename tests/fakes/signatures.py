@@ -8,7 +8,7 @@ import cbor2
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 
-from skep.api.types.trust import CosignSigner, NotationSigner, Signer
+from skep.api.types.distribution.trust import CosignSigner, NotationSigner, Signer
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
 from skep.registry.port import FetchedPage

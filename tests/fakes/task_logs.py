@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from agent.executor.interface import END_OF_BACKLOG, ContainerLogChunk
 from skep.api.errors import NoSuchContainer
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 
 # A chunk names its task on the wire only together with a position.
 START = LogPosition(0, 1)

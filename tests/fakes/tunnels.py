@@ -10,7 +10,7 @@ import msgspec
 
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from skep.api.frames import Stream, pack_frame
-from skep.api.types.volume_steps import STEP_PATH, StepEvent, VolumeStep
+from skep.api.types.data.volume_steps import STEP_PATH, StepEvent, VolumeStep
 
 
 class FakeStream:

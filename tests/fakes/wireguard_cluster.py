@@ -19,10 +19,10 @@ from manager.wireguard.core.status import build_status
 from manager.wireguard.loop import WireGuardLoop
 from protos import calls
 from skep.api.errors import SkepError
+from skep.api.types.networking.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard_status import WireGuardStatus
+from skep.api.types.networking.wireguard_sync import WireGuardUpdate
 from skep.api.types.nodes import EngineDescription, NodeDescription
-from skep.api.types.wireguard import WireGuardPhase
-from skep.api.types.wireguard_status import WireGuardStatus
-from skep.api.types.wireguard_sync import WireGuardUpdate
 from skep.api.wire_version import VERSION, build_version_plugins
 from skep.process.tasks import cancel, wait_first
 from tests.fakes.clock import FakeClock

@@ -8,7 +8,7 @@ import secrets
 from agent.wireguard.sync import WireGuardSync
 from engine.wireguard.keys import PublicKeys
 from skep.api.errors import SkepError
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from engine.wireguard.core.addresses import get_relay_slot, get_slot_address, get_slot_subnet
 from engine.wireguard.core.peers import PeerTable
 from engine.wireguard.core.wg_format import PeerEntry, RemovePeer
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeer
 
 _PORT = 51820
 _HANDSHAKE_PAUSE_S = 5

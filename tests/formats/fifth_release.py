@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant, Quota
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant, Quota
 from tests.formats import fourth_release, second_release, third_release
 from tests.formats.first_release import archive_hosts, write_archive
 from tests.integration.cluster.access import apply_policy

@@ -29,11 +29,11 @@ from manager.raft.members import MemberTable
 from manager.raft.storage.record_codec import SnapshotRecord, StateRecord
 from manager.state.core.tables import TABLES
 from manager.unlock.auto_unlock import UnlockFile
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.networking.wireguard import WireGuardConfig
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.tasks import TaskStatus
-from skep.api.types.wireguard import WireGuardConfig
 from skep.pki.keyring import KeyFile
 
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.formats import second_release
 from tests.formats.first_release import ON_FIRST_HOST, SLEEP, archive_hosts, write_archive
 from tests.integration.cluster.access import apply_policy, call_as_root

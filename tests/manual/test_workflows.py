@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from manager.access.oidc.core.providers import find_job_rule, validate_provider
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.client.policy_file import read_policy_file
 from tests.manual.comment_api import serve_comments
 from tests.manual.workflows import EXAMPLES, PROJECT_ID, Event, list_jobs

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import structlog
 
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.record.results import SEEDS, read_record, summarize, write_record
 from tests.record.scenarios import play
 

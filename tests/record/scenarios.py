@@ -16,8 +16,8 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import job, replicas

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.record.results import SEEDS, read_record, summarize
 from tests.record.scenarios import play
 

@@ -7,8 +7,8 @@ from agent.swarm.adapters.ca_client import ask_source_address
 from manager.state.objects.cluster import ClusterWireGuard
 from manager.state.objects.node import ManagerMember, Node
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from skep.api.types.nodes import EngineDescription, NodeDescription
-from skep.api.types.wireguard import WireGuardPhase as Phase
 from tests.rpc.ca_harness import ca_cluster
 
 

@@ -33,9 +33,9 @@ from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from protos import calls
 from protos.skep.v1.dispatcher_pb2 import AssignmentsRequest, HeartbeatRequest
 from skep.api.errors import Forbidden, Internal, InvalidArgument
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec

@@ -11,11 +11,11 @@ from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from manager.dispatcher.core.assign import AssignedObject, AssignmentKey
 from manager.state.queries.node_status import Registration
 from skep.api.errors import NoSpaceLeft, SkepError
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.database_settings import SettingsReport
+from skep.api.types.data.database_settings import SettingsReport
+from skep.api.types.data.replication import ReplicationStatus
 from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
-from skep.api.types.replication import ReplicationStatus
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import (
     LEASE_EXPIRING,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from manager.orchestrator.claims.core.labels import is_stateful_task
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import Cluster
 

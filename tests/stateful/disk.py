@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.executor.core.task_to_container import TemplateNodeInfo, expand_container_spec
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from skep.api.anonymous_volumes import build_image_mounts, is_anonymous_volume_name
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
 
 IMAGE_WITH_VOLUME = "postgres"
 """Images with this name declare the volume /var/lib/data."""

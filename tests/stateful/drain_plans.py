@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.orchestrator.drain.operations import build_plan
 from manager.state.queries.node_status import is_up
-from skep.api.types.drain_plans import DrainAction
+from skep.api.types.cluster.drain_plans import DrainAction
 from skep.api.types.nodes import DrainRequest
 from tests.stateful.cluster import Cluster
 

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from skep.api.types.gateway import GatewayReport, RequestCount, Side, SideRequestCount, gateway_id
+from skep.api.types.networking.gateway import (
+    GatewayReport,
+    RequestCount,
+    Side,
+    SideRequestCount,
+    gateway_id,
+)
 from skep.api.types.tasks import TaskState
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import Cluster

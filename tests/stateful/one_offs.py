@@ -7,7 +7,7 @@ from manager.runs.operations import create_one_off, start_one_off
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import NoSuchService
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.runs import LEASE_S, OneOffRequest
+from skep.api.types.cluster.runs import LEASE_S, OneOffRequest
 from tests.stateful.cluster import Cluster
 
 REFUSALS = (Conflict, InvalidArgument, NoSuchService)

@@ -23,15 +23,15 @@ from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
-from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     DeployState,
     StackDeployRequest,
     StackRollbackRequest,
     StackSpec,
 )
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME

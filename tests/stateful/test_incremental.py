@@ -38,9 +38,9 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target_of
 from skep.api.cluster_errors import StaleVersion
 from skep.api.labels.table.services import Condition
-from skep.api.types.gateway import gateway_id
+from skep.api.types.deploys.stacks import ServiceState
+from skep.api.types.networking.gateway import gateway_id
 from skep.api.types.services import ServiceSpec, UpdateConfig
-from skep.api.types.stacks import ServiceState
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES, Cluster

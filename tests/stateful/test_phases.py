@@ -22,7 +22,7 @@ from manager.stacks.core.refusals import StackRefused
 from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import NotFound
-from skep.api.types.stacks import DeployState, StackRollbackRequest
+from skep.api.types.deploys.stacks import DeployState, StackRollbackRequest
 from skep.api.types.tasks import TaskState
 from tests.stateful import invariants
 from tests.stateful.cluster import NODES

@@ -18,9 +18,9 @@ from manager.swarm.update import set_level
 from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 from skep.api.types.resources import ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec, UpdateConfig
-from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.drains import (

@@ -16,8 +16,13 @@ from manager.swarm.update import set_level
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stacks import (
+    StackDefaults,
+    StackDeployRequest,
+    StackRollbackRequest,
+    StackSpec,
+)
 from skep.api.types.services import ServiceSpec, UpdateConfig
-from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME

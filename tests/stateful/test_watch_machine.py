@@ -27,7 +27,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.stacks import DeployState, WatchState
+from skep.api.types.deploys.stacks import DeployState, WatchState
 from tests.stateful.invariants import image_of
 from tests.support.examples import scaled
 from tests.unit.manager.orchestrator.core.world import job, replicas

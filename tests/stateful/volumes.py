@@ -21,7 +21,7 @@ from manager.volumes.loop import VolumeLoop
 from manager.volumes.rpc import store_publication_report, watch_volumes
 from protos import calls
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_volumes import (
     ClusterVolumeSpec,
     TypeMount,

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from securesystemslib.signer import CryptoSigner
 from tuf.api import metadata as tuf
 
-from skep.api.types.trust import KeylessSigner, Signer, SigstoreInstance
+from skep.api.types.distribution.trust import KeylessSigner, Signer, SigstoreInstance
 from skep.signatures.core.raw_signature import SignatureFormat
 from tests.fakes.signatures import IMAGE, b64, new_key, sign, sign_bundle, sign_for_tag, to_json
 from tests.integration.cluster.lan import descendants, read_cmdline

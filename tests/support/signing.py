@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from skep.api.types.trust import CosignSigner, NotationSigner, Signer
+from skep.api.types.distribution.trust import CosignSigner, NotationSigner, Signer
 from tests.support.programs import require_program
 
 SUBJECT = "C=US, ST=WA, O=Example, CN=release"

@@ -4,7 +4,13 @@ from functools import cache
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from skep.api.types.trust import CosignSigner, Signer, TrustMode, TrustPolicy, TrustRule
+from skep.api.types.distribution.trust import (
+    CosignSigner,
+    Signer,
+    TrustMode,
+    TrustPolicy,
+    TrustRule,
+)
 from tests.support.signing import public_pem
 
 

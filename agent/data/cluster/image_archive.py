@@ -25,7 +25,7 @@ from engine.images.pull import PullRequest, pull_resolved
 from engine.images.retention import get_retention_name
 from engine.images.transfers import ReportBytes
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_backups import BackupImage
+from skep.api.types.data.cluster_backups import BackupImage
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.digest import algorithm_of, digest_of, hex_of, layout_blob_path
 from skep.registry.core.manifest import Descriptor, ImageIndex, Manifest, parse_manifest

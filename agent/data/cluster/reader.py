@@ -19,7 +19,7 @@ from agent.data.restic.client import Restic
 from agent.data.sandbox.process import VOLUME_PATH
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE, hash_repository, parse_repository
 from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound, SkepError, Unavailable
-from skep.api.types.cluster_backups import (
+from skep.api.types.data.cluster_backups import (
     BackupChoice,
     BackupImage,
     ClusterSnapshot,

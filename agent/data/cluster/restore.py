@@ -14,13 +14,13 @@ from engine.images.access.views import restrict_to_namespace
 from engine.images.env import ImagesEnv
 from engine.images.remove import delete_image
 from skep.api.access.image_namespaces import split_namespace
-from skep.api.types.cluster_backups import (
+from skep.api.types.data.cluster_backups import (
     BackupImage,
     RepositoryRestoreRequest,
     RestoredCluster,
     RestoreEvent,
 )
-from skep.api.types.cluster_images import get_retention_tag
+from skep.api.types.distribution.cluster_images import get_retention_tag
 from skep.process.tasks import finish_in_thread, run_to_completion
 
 CreateSwarm = Callable[[str, str], Awaitable[str]]

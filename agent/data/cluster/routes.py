@@ -19,7 +19,7 @@ from skep.api.http.bodies import StreamResponse, body
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_access_request
 from skep.api.http.routing import Router
-from skep.api.types.cluster_backups import RepositoryRestoreRequest, RestoreEvent
+from skep.api.types.data.cluster_backups import RepositoryRestoreRequest, RestoreEvent
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.tasks import cancel
 

@@ -23,8 +23,8 @@ from agent.data.sandbox.process import VolumeMount
 from engine.access.tasks import select_task_images
 from engine.volumes.staging import create_staging
 from skep.api.errors import Unavailable
-from skep.api.types.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
-from skep.api.types.volume_steps import (
+from skep.api.types.data.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
+from skep.api.types.data.volume_steps import (
     BackUpImage,
     BackUpState,
     ForgetClusterSnapshots,

@@ -14,7 +14,7 @@ from agent.data.copy.wire import VolumeReply, VolumeRequest
 from agent.peers.client import Peer, PeerDialer
 from agent.peers.wire import read_message, write_message
 from skep.api.errors import Conflict, Unavailable
-from skep.api.types.volume_steps import CopyVolumes
+from skep.api.types.data.volume_steps import CopyVolumes
 
 _MAX_REPLY_BYTES: Final = 2 * CHUNK_BYTES
 

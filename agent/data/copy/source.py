@@ -19,7 +19,7 @@ from agent.peers.server import PeerCall, PeerServer
 from agent.peers.wire import decode_message, write_message
 from engine.volumes.staging import get_plain_volume
 from skep.api.errors import Conflict, Forbidden, SkepError, Unavailable
-from skep.api.types.volume_steps import OfferVolumes, VolumeDefinition, VolumeOffer
+from skep.api.types.data.volume_steps import OfferVolumes, VolumeDefinition, VolumeOffer
 from skep.process.tasks import wait_first
 
 _TICKET_BYTES: Final = 32

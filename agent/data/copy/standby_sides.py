@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from agent.data.env import DataEnv
-from skep.api.types.volume_steps import StandbyPass, build_standby_name
+from skep.api.types.data.volume_steps import StandbyPass, build_standby_name
 from skep.process.atomic_files import fsync_paths, replace_file
 from skep.process.tasks import finish_in_thread
 

@@ -17,8 +17,8 @@ from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import find_program
 from engine.volumes.rename import restage
 from engine.volumes.staging import create_staging
-from skep.api.types.volume_operations import OUTPUT_LINES
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_operations import OUTPUT_LINES
+from skep.api.types.data.volume_steps import (
     FindLeftFiles,
     LeftFiles,
     ReadStandbyCopy,

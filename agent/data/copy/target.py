@@ -23,7 +23,7 @@ from agent.data.sandbox.process import VolumeMount, find_program
 from agent.peers.client import PeerDialer
 from engine.volumes.staging import create_staging, get_plain_volume
 from skep.api.errors import Unsupported
-from skep.api.types.volume_steps import CopyResult, CopyVolumes, build_staging_name
+from skep.api.types.data.volume_steps import CopyResult, CopyVolumes, build_staging_name
 from skep.process import linux
 from skep.process.tasks import finish_in_thread, run_concurrently
 

@@ -32,7 +32,7 @@ from agent.data.restic.survey import Survey
 from agent.data.safeguards.mounts import check_after_stop, check_before_stop
 from engine.volumes.staging import get_plain_volume
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, BackUpVolumes, Snapshot
+from skep.api.types.data.volume_steps import DUMP_FILE, BackUpVolume, BackUpVolumes, Snapshot
 from skep.process.tasks import run_both
 from skep.process.times import to_api_time
 

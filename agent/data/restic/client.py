@@ -24,7 +24,7 @@ from agent.data.restic.runner import OPEN_TIMEOUT_S, CommandRunner
 from agent.data.sandbox.process import VOLUME_PATH, VolumeMount, find_program
 from skep.api.backup_repository import describe_address
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 from skep.process.commands import run_command
 from skep.process.tasks import run_to_completion
 from skep.process.times import to_api_time

@@ -14,7 +14,7 @@ from agent.data.safeguards.space import check_space, stop_at_reserve
 from agent.data.sandbox.process import VolumeMount
 from engine.volumes.staging import create_staging
 from skep.api.errors import Internal, NoSpaceLeft
-from skep.api.types.volume_steps import DUMP_FILE, FetchSnapshot, Snapshot, StepDone
+from skep.api.types.data.volume_steps import DUMP_FILE, FetchSnapshot, Snapshot, StepDone
 from skep.process import linux
 from skep.process.tasks import finish_in_thread
 

@@ -24,7 +24,7 @@ from agent.data.restic.core.snapshots import SnapshotSpec, build_backup_spec
 from agent.data.restic.output import Report
 from agent.data.safeguards.mapped_files import settle_files
 from agent.data.sandbox.process import run_in_sandbox
-from skep.api.types.volume_steps import BackUpVolume
+from skep.api.types.data.volume_steps import BackUpVolume
 from skep.process.tasks import finish_in_thread, run_both
 
 _MAX_LISTING_BYTES: Final = 16 << 20

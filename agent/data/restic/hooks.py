@@ -28,7 +28,7 @@ from agent.data.env import DataEnv
 from agent.data.restic.process import Write
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
-from skep.api.types.volume_steps import BackUpVolume, StageDump
+from skep.api.types.data.volume_steps import BackUpVolume, StageDump
 from skep.process.atomic_files import replace_file
 from skep.process.tasks import finish_in_thread, run_to_completion
 

@@ -17,7 +17,7 @@ from agent.data.restic.core.ssh import build_ssh_config
 from agent.data.sandbox.process import VolumeMount, find_program, run_in_sandbox
 from skep.api.backup_repository import RepositoryKind, parse_location
 from skep.api.outbound.route import get_proxy_if_needed
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 from skep.process.memory_files import open_memory_file
 from skep.process.streams import send
 from skep.process.tasks import run_concurrently, wait_first

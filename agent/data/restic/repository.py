@@ -9,7 +9,7 @@ from agent.data.restic.client import Restic
 from agent.data.restic.core import snapshots
 from agent.data.restic.core.failures import PartialListing
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CheckRepository,
     ForgetSnapshots,
     ListSnapshots,

@@ -24,7 +24,7 @@ from agent.data.restic.output import OutputBuffer, decode_output
 from agent.data.restic.process import Invocation, run_restic
 from skep.api.backup_repository import describe_address
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 from skep.process.tasks import finish_in_thread, wait_first
 
 OPEN_TIMEOUT_S: Final = 30.0

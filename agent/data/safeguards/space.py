@@ -24,7 +24,7 @@ from engine.volumes.staging import discard_staging
 from skep.api.behavior_changes.v0_5_data import DISK_RESERVE
 from skep.api.errors import Internal, NoSpaceLeft, SkepError
 from skep.api.labels.table.services import VOLUME_BACKGROUND
-from skep.api.types.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
+from skep.api.types.data.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
 from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)

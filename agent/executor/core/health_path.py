@@ -10,7 +10,7 @@ from skep.api.first_starts import START_PERIOD_NS
 from skep.api.http_check import HttpCheck
 from skep.api.labels.table.services import HEALTH
 from skep.api.readiness import choose_request_host, list_client_ports, list_routed_ports
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.containers import HealthConfig
 from skep.process.times import SECOND_NS
 

@@ -17,7 +17,7 @@ from skep.api.labels import host_access, limited_socket
 from skep.api.labels.host_access import HostAccess
 from skep.api.labels.limited_socket import LimitedSocket
 from skep.api.labels.table.privileges import DEVICE, HOST_DEVICES, RESERVED_DEVICES, SOCKET_SCOPE
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource
 

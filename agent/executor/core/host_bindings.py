@@ -11,7 +11,7 @@ from agent.host.core.addresses import Address
 from skep.api.errors import InvalidArgument
 from skep.api.labels.publish_address import get_subnets
 from skep.api.labels.table.networks import PUBLISH_ADDRESS, Subnet
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.networks import PortBinding
 

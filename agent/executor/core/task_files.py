@@ -30,7 +30,7 @@ from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget
 from skep.api.templates.swarm_functions import Lookup, build_payload_functions
 from skep.api.templates.values import OPTIONAL, Record
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.secrets import FileTarget
 
 _MODE_MASK = 0o7777

@@ -21,15 +21,15 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, DeclaredDatabase, find_database
 from skep.api.templates.limits import Budget
-from skep.api.types.assignments import AssignedTask, Confinement
-from skep.api.types.claims import SUCCESSOR_LABEL
+from skep.api.types.cluster.assignments import AssignedTask, Confinement
+from skep.api.types.cluster.runs import ONE_OFF_LABEL, TRIAL_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
+from skep.api.types.data.claims import SUCCESSOR_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from skep.api.types.resources import GenericResource, ResourceRequirements
-from skep.api.types.runs import ONE_OFF_LABEL, TRIAL_LABEL
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL
 from skep.api.writers import select_writer_labels
 from skep.process.times import SECOND_NS

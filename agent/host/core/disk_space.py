@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 
 class SpaceLevel(IntEnum):

@@ -8,7 +8,7 @@ from ipaddress import ip_network
 from skep.api.addresses import overlaps
 from skep.api.subnet_choice import contains, is_default_route, summarize_subnets
 from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
-from skep.api.types.wireguard import WIREGUARD_BLOCK
+from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 
 _RESERVED_RANGES = (
     "127.0.0.0/8",

@@ -20,7 +20,7 @@ from agent.images.cleanup.remover import ImageRemover, ListNeeds
 from engine.images.env import ImagesEnv
 from skep.api.behavior_changes.v0_4 import IMAGE_CLEANUP
 from skep.api.errors import NoSpaceLeft, NotFound, SkepError
-from skep.api.types.image_cleanup import (
+from skep.api.types.distribution.image_cleanup import (
     MAX_QUERIED_IMAGES,
     ImageNeed,
     NodePruneReport,

@@ -15,8 +15,8 @@ from engine.images.store import ImageStore
 from skep.api.access.image_namespaces import split_namespace
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NotFound
-from skep.api.types.cluster_images import get_retention_tag
-from skep.api.types.image_cleanup import StoredImage, StoredName
+from skep.api.types.distribution.cluster_images import get_retention_tag
+from skep.api.types.distribution.image_cleanup import StoredImage, StoredName
 
 
 class Candidate(NamedTuple):

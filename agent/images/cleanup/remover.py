@@ -24,7 +24,7 @@ from engine.images.events import publish_event
 from engine.images.remove import delete_image
 from skep.api.errors import Unavailable
 from skep.api.references import parse_normalized
-from skep.api.types.image_cleanup import (
+from skep.api.types.distribution.image_cleanup import (
     MAX_QUERIED_IMAGES,
     ImageNeed,
     NeedQuery,

@@ -15,7 +15,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.image_cleanup import NodePruneReport, StoredImage
+from skep.api.types.distribution.image_cleanup import NodePruneReport, StoredImage
 
 router = Router()
 

@@ -7,8 +7,8 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.stack_patterns import StackMap
-from skep.api.types.access import get_scope_name
-from skep.api.types.kept_logs import KeptLogSelector, matches_task_ref
+from skep.api.types.auth.access import get_scope_name
+from skep.api.types.monitoring.kept_logs import KeptLogSelector, matches_task_ref
 
 FORMAT_VERSION: Final = 1
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.gateway import HostCertificate, HttpRoute
-from skep.api.types.overlay import (
+from skep.api.types.networking.gateway import HostCertificate, HttpRoute
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

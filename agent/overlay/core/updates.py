@@ -8,8 +8,8 @@ from typing import Generic, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.overlay import (
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

@@ -8,9 +8,9 @@ from ipaddress import ip_address
 
 from skep.api.http_check import EMBEDDED_DNS, format_request, parse_status
 from skep.api.readiness import choose_request_host
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
-from skep.api.types.readiness import (
+from skep.api.types.deploys.readiness import (
     ANY_PORT,
     FIRST_EPHEMERAL_PORT,
     MAX_PORTS,

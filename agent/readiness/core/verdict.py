@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final
 
-from skep.api.types.readiness import PortReport, PortState, ReadinessCheck, ReadinessReport
+from skep.api.types.deploys.readiness import PortReport, PortState, ReadinessCheck, ReadinessReport
 
 GRACE_S: Final = 30.0
 """How long a fault may last before it counts."""

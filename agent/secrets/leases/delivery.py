@@ -22,7 +22,7 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.secret_variables import list_variable_source_ids
 from skep.api.templates.limits import Budget
 from skep.api.templates.values import OPTIONAL
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.process.tasks import wait_first
 
 WriteFiles: TypeAlias = Callable[[], Awaitable[object]]

@@ -15,14 +15,14 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import (
+from skep.api.types.monitoring.traffic import (
     MAX_REPORT_ROWS,
     MAX_REPORT_WINDOW_S,
     MAX_REPORTS_PER_HEARTBEAT,
     TaskTraffic,
     TrafficReport,
 )
+from skep.api.types.networking.gateway import RequestCount
 
 K = TypeVar("K")
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
 
 # The minimum sampling window; rates over a shorter window are mostly noise.
 _MIN_WINDOW_S = 1.0

@@ -22,7 +22,7 @@ from agent.host.core.addresses import (
     split_host_port,
 )
 from agent.swarm.core.node_state import AddressSources, KnownManager, SavedNodeState
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 
 _DOCS_HINT = '"When an address changes" in docs/reference/addresses.md'
 _MAX_FORMER_ADDRESSES = 3

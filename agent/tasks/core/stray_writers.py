@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator
 
 from skep.api.behavior_changes.v0_5_data import SECOND_DATABASE_SERVERS
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.claims import describe_data
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.data.claims import describe_data
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import WriterKind
 

@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.types.node_health import NodeProblem
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
-from skep.api.types.wireguard_sync import WireGuardReport, WireGuardUpdate
+from skep.api.types.monitoring.node_health import NodeProblem
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeerStatus, WireGuardRoute
+from skep.api.types.networking.wireguard_sync import WireGuardReport, WireGuardUpdate
 
 _MAX_LISTED_PEERS: Final = 3
 

@@ -30,7 +30,7 @@ from skep.api.access.fields.process import (
 )
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.containers import HostConfig
 
 CHECKED_AT_ADMISSION: Final = HARMLESS

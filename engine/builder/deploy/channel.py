@@ -9,7 +9,7 @@ import msgspec
 
 from skep.api.errors import InvalidArgument
 from skep.api.http.hijack import Duplex
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     LENGTH_BYTES,
     MAX_MESSAGE_BYTES,
     ClientMessage,

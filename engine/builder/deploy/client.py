@@ -14,8 +14,7 @@ from engine.builder.client import LocalFilesRequest, RegistryCredentials
 from engine.builder.deploy.channel import BuildChannel
 from engine.builder.deploy.context_copy import ContextCopy
 from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, Unsupported
-from skep.api.types.registry import AuthConfig
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     BuildStart,
     CredentialsReply,
     CredentialsRequest,
@@ -23,6 +22,7 @@ from skep.api.types.stack_builds import (
     LocalContext,
     MissingFiles,
 )
+from skep.api.types.registry import AuthConfig
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.auth import registry_domain
 from skep.registry.port import Registry

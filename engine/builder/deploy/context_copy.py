@@ -23,7 +23,7 @@ from engine.builder.buildkit.file_modes import to_go_mode
 from engine.builder.buildkit.file_sync import DirectorySync, InvalidFileList
 from protos.buildkit.files_pb2 import Packet, Stat
 from skep.api.errors import InvalidArgument
-from skep.api.types.stack_builds import ContextEntry
+from skep.api.types.deploys.stack_builds import ContextEntry
 from skep.process.atomic_files import replace_file_unsynced
 
 _Hashes = dict[bytes, tuple[bytes, int, int]]

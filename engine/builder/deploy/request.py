@@ -16,7 +16,7 @@ from engine.builder.progress.events import CANCELED, ProgressEvent, Vertex, Vert
 from engine.builder.requests import BuildRequest, CacheEntry
 from engine.images.core.platform import format_platform, parse_platform
 from skep.api.errors import InvalidArgument
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     MAX_CONTEXT_FILES,
     MAX_SECRET_BYTES,
     BuildStart,

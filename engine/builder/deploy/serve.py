@@ -29,14 +29,14 @@ from skep.api.errors import InvalidArgument, NotFound, SkepError
 from skep.api.http.hijack import Duplex
 from skep.api.ids import new_id
 from skep.api.references import Reference
-from skep.api.types.cluster_images import get_retention_tag
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     HEARTBEAT_INTERVAL_S,
     BuildFailed,
     BuildStart,
     BuildSucceeded,
     Heartbeat,
 )
+from skep.api.types.distribution.cluster_images import get_retention_tag
 from skep.process.tasks import cancel, wait_first
 
 log = structlog.get_logger(__name__)

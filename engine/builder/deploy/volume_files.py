@@ -14,7 +14,7 @@ from engine.builder.snapshots.views import view_layers
 from skep.api.errors import SkepError
 from skep.api.mount_targets import clean_target
 from skep.api.patterns.wildcards import escape_wildcards
-from skep.api.types.stack_builds import MAX_VOLUME_PATHS, VolumeFiles
+from skep.api.types.deploys.stack_builds import MAX_VOLUME_PATHS, VolumeFiles
 
 _DIGEST_DIGITS: Final = 8
 

@@ -19,7 +19,7 @@ from engine.gateway.access_log.core.filters import is_match
 from engine.gateway.access_log.core.records import LogRecord, build_entry
 from engine.gateway.access_log.segments import SERIES, get_segment_path, list_segments
 from skep.api.gateway_logs import GatewayLogFilter, PageRequest
-from skep.api.types.traffic import GatewayLogEntry, GatewayLogPage
+from skep.api.types.monitoring.traffic import GatewayLogEntry, GatewayLogPage
 from skep.process.times import SECOND_NS
 
 _MAX_SCANNED_RECORDS: Final = 20_000

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from engine.gateway.core.route import ProxyRoute
 from engine.overlay.core.port_subnets import SubnetsByPort
 from skep.api.addresses import get_ip_version
-from skep.api.types.gateway import HttpRoute, gateway_id
-from skep.api.types.overlay import Member, OverlayService, OverlayUpdate
+from skep.api.types.networking.gateway import HttpRoute, gateway_id
+from skep.api.types.networking.overlay import Member, OverlayService, OverlayUpdate
 
 AddressesByNetwork = Mapping[str, tuple[str, ...]]
 """The gateway's addresses by network id."""

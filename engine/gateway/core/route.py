@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.networking.gateway import HttpRoute
 
 
 class ProxyRoute(Struct, frozen=True, kw_only=True):

@@ -17,7 +17,7 @@ from engine.gateway.core.haproxy.certificates import (
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.haproxy import files
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from skep.api.types.gateway import HostCertificate
+from skep.api.types.networking.gateway import HostCertificate
 from skep.process.tasks import finish_in_thread
 
 

@@ -15,7 +15,7 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.networks.adapters.netns import enter_network
 from skep.api.errors import SkepError
-from skep.api.types.gateway import TaskProtocol
+from skep.api.types.networking.gateway import TaskProtocol
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.tasks import cancel

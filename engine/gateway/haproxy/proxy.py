@@ -42,8 +42,8 @@ from engine.gateway.haproxy.worker import HaProxyWorker
 from engine.gateway.passwords.checker import serve_password_checks
 from engine.runtime.adapters import pidfd
 from skep.api.errors import Internal
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 

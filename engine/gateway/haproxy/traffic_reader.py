@@ -12,7 +12,7 @@ from engine.gateway.core.haproxy.state import DesiredState
 from engine.gateway.core.haproxy.traffic import TrafficMeter, build_add_command, build_show_commands
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
 from skep.process.clock import Clock
 from skep.process.tasks import finish_in_thread
 from skep.process.times import SECOND_NS

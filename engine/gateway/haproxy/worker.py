@@ -20,7 +20,7 @@ from engine.gateway.core.haproxy.state import (
     parse_state,
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
-from skep.api.types.gateway import streams_only_id
+from skep.api.types.networking.gateway import streams_only_id
 
 # HAProxy 2.6 can crash if a server is deleted while a request waits to retry it.
 _DELETION_DELAY_S: Final = 15

@@ -17,7 +17,7 @@ from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import PermissionDenied
 from skep.api.references import DEFAULT_DOMAIN, Reference
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.registry.access import check_registry
 
 

@@ -13,7 +13,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import NoSuchImage, PermissionDenied
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 
 
 def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from skep.api.types.node_health import NodeProblem
+from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.backoff import Backoff
 
 STREAK_GAP_S: Final = 5.0

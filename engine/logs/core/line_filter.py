@@ -14,7 +14,7 @@ from engine.core.timestamps import format_utc
 from engine.logs.core.line_reader import parse_record_time
 from engine.logs.core.log_renderer import PREFIX_BYTES, LogQuery, LogRenderer, record_timestamp
 from engine.logs.core.partial_lines import PartialLineJoiner
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 
 _KIND = slice(36, PREFIX_BYTES)
 _FULL_KINDS = (b"stdout F ", b"stderr F ")

@@ -22,7 +22,7 @@ from engine.core.timestamps import format_utc, parse_timestamp
 from engine.logs.core.partial_lines import PartialLineJoiner
 from skep.api.errors import InvalidArgument
 from skep.api.frames import HEADER, Stream
-from skep.api.types.logs import LogPosition
+from skep.api.types.monitoring.logs import LogPosition
 
 TIMESTAMP_BYTES = 29
 PREFIX_BYTES = 45

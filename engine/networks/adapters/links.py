@@ -41,7 +41,7 @@ from engine.networks.ports.network import (
     UserNamespace,
 )
 from skep.api.subnet_choice import is_default_route
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")

@@ -15,7 +15,7 @@ from pathlib import Path
 from engine.networks.adapters.netlink_attributes import parse_attributes
 from engine.networks.adapters.netlink_socket import NetlinkSocket
 from engine.networks.adapters.netns import enter_network
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 from skep.process.tcp_table import LISTEN, parse_tcp_table
 
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _INET_DIAG_SKV6ONLY = 4, 20, 11

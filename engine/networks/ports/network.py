@@ -16,7 +16,7 @@ from msgspec import Struct
 from engine.core.id_maps import IdMaps
 from engine.networks.core.dns import Forward
 from engine.networks.core.firewall import MasqueradedClients, NetworkRules, PortMapping
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 
 # Arguments: a packet, and whether it arrived over TCP.
 QueryHandler = Callable[[bytes, bool], bytes | Forward | None]

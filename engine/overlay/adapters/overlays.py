@@ -30,7 +30,7 @@ from engine.networks.core.link_names import OVERLAY_BRIDGE, mac_from_bytes
 from engine.networks.core.tunnels import VxlanTunnel
 from engine.overlay.core.overlay import KernelTables, TablesChange, VniInUse, VxlanPortInUse
 from engine.overlay.ports.overlay import OverlayNamespaceSpec
-from skep.api.types.wireguard import is_wireguard_address
+from skep.api.types.networking.wireguard import is_wireguard_address
 
 T = TypeVar("T")
 

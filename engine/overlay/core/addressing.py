@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from skep.api.types.wireguard import (
+from skep.api.types.networking.wireguard import (
     WIREGUARD_NODE_SUBNET,
     WireGuardConfig,
     WireGuardPhase,

@@ -25,7 +25,7 @@ from engine.networks.core.nft_batch import (
     replace_table_script,
 )
 from skep.api.addresses import get_ip_version
-from skep.api.types.connections import ConnectionCount
+from skep.api.types.deploys.connections import ConnectionCount
 
 # A connection counts as unanswered after it has been pending for this many consecutive reads.
 _UNANSWERED_READS: Final = 3

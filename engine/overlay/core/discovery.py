@@ -16,7 +16,7 @@ from engine.networks.core.dns import TASKS_PREFIX, DnsEntry
 from engine.networks.core.link_names import derive_endpoint_mac
 from engine.overlay.core.overlay import OverlayPeer
 from skep.api.addresses import get_ip_version
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.overlay import Member, OverlayService
 
 
 def to_peer(member: Member | None, node_id: str) -> OverlayPeer | None:

@@ -30,7 +30,7 @@ from typing import TypeAlias
 
 from engine.networks.core.nft_batch import BRIDGE, replace_table_script
 from skep.api.addresses import get_ip_version
-from skep.api.types.overlay import OverlayKey
+from skep.api.types.networking.overlay import OverlayKey
 
 REQUEST_ID = 0x5CE9
 """The XFRM reqid that distinguishes our states and policies from those of other programs."""

@@ -19,8 +19,8 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from skep.api.types.overlay import OverlayGroup
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.networking.overlay import OverlayGroup
 
 ROUND_S: Final = 0.2
 SILENT_ROUNDS: Final = 10

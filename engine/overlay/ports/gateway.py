@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from skep.api.types.gateway import GatewayReport, HostCertificate
-from skep.api.types.overlay import OverlayUpdate
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import GatewayReport, HostCertificate
+from skep.api.types.networking.overlay import OverlayUpdate
 
 
 class NodeGateway(Protocol):

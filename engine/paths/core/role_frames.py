@@ -10,7 +10,7 @@ import struct
 from typing import Final, NamedTuple
 
 from engine.overlay.core.source_filter import NODES_ETHER_TYPE
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 
 _VERSION: Final = 1
 # Destination, source, EtherType, version, index in `_ROLES`, VNI, task id.

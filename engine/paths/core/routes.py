@@ -20,8 +20,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from skep.api.addresses import get_ip_version
-from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import Member, probe_partner_id
+from skep.api.types.networking.gateway import gateway_id
+from skep.api.types.networking.overlay import Member, probe_partner_id
 
 # Probe from the oldest local tasks, because a peer whose daemon is down does not know newer tasks.
 _MAX_SOURCE_TASKS: Final = 2

@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.references import DEFAULT_DOMAIN, Reference
-from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.api.types.distribution.trust import TrustMode, TrustPolicy
 from skep.signatures.core.rules import (
     CATCH_ALL,
     RuleMatch,

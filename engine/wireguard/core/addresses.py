@@ -10,7 +10,7 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Final
 
-from skep.api.types.wireguard import WIREGUARD_BLOCK
+from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 
 RELAY_SLOTS: Final = range(1, 16)
 

@@ -10,7 +10,11 @@ from msgspec.structs import replace
 
 from engine.wireguard.core.addresses import RELAY_SLOTS, normalize_endpoint
 from skep.api.errors import InvalidArgument
-from skep.api.types.wireguard import WIREGUARD_NODE_SUBNET, WireGuardConfig, WireGuardPeer
+from skep.api.types.networking.wireguard import (
+    WIREGUARD_NODE_SUBNET,
+    WireGuardConfig,
+    WireGuardPeer,
+)
 
 MAX_ENDPOINTS: Final = 8
 

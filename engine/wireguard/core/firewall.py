@@ -14,7 +14,11 @@ from collections.abc import Collection
 
 from engine.networks.core.nft_batch import replace_table_script
 from engine.wireguard.core.addresses import get_slot_subnet
-from skep.api.types.wireguard import WIREGUARD_BLOCK, WIREGUARD_NODE_SUBNET, WireGuardConfig
+from skep.api.types.networking.wireguard import (
+    WIREGUARD_BLOCK,
+    WIREGUARD_NODE_SUBNET,
+    WireGuardConfig,
+)
 
 # The name `tunnel_ports` also marks the table as Skep's for `foreign_firewall.py`.
 # Fragments have no port, so a relay forwards all UDP, and the receiver checks the port.

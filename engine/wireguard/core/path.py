@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from engine.wireguard.core.addresses import get_relay_slot, get_slot_address
 from engine.wireguard.core.probes import Probe, ProbeKind
 from engine.wireguard.core.wg_format import PeerEntry
-from skep.api.types.wireguard import WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardPeer
 
 _REPLY_TIMEOUT_S: Final = 0.5  # also the grid on which all peers' regular pings are sent
 _SUSPECT_S: Final = 1.0

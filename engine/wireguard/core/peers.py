@@ -14,7 +14,7 @@ from engine.wireguard.core.addresses import get_relay_slot, get_slot_address, ge
 from engine.wireguard.core.path import Move, Path, PathState
 from engine.wireguard.core.probes import Probe, ProbeKind
 from engine.wireguard.core.wg_format import PeerChange, PeerEntry, RemovePeer, SetPeer
-from skep.api.types.wireguard import (
+from skep.api.types.networking.wireguard import (
     WireGuardConfig,
     WireGuardPeer,
     WireGuardPeerStatus,

@@ -42,8 +42,8 @@ from skep.api.access.grants import GrantIndex
 from skep.api.access.rights import AdminRequired, Rights
 from skep.api.access.roles import ADMIN, ALL
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessPolicy, Grant
-from skep.api.types.assignments import Confinement
+from skep.api.types.auth.access import AccessPolicy, Grant
+from skep.api.types.cluster.assignments import Confinement
 
 
 def admit_changes(tx: Transaction, rights: Rights) -> None:

@@ -38,10 +38,10 @@ from skep.api.labels.table.http import HTTP_HOST
 from skep.api.labels.table.http_options import HTTP_REDIRECT_HOST
 from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.policy_keys import format_key
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.api.types.services import ServiceSpec
-from skep.api.types.trust import TrustPolicy
 
 DERIVED_KINDS: Final = frozenset(
     {"task", "revision", "rollout", "stack_revision", "sync_problem", "used_id_token"}

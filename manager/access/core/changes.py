@@ -9,7 +9,7 @@ from msgspec import Struct
 from manager.access.core.identities import strip_identities
 from skep.api.access.roles import ALL
 from skep.api.policy_keys import format_key
-from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.auth.access import AccessPolicy, Grant
 
 
 def list_changes(old: AccessPolicy | None, new: AccessPolicy) -> list[str]:

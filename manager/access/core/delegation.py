@@ -19,7 +19,7 @@ from skep.api.access.rights import AdminRequired, MissingEntitlement, MissingRig
 from skep.api.access.roles import ADMIN, ALL
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.access import AccessPolicy, Grant, User
+from skep.api.types.auth.access import AccessPolicy, Grant, User
 
 R = TypeVar("R")
 

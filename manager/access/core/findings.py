@@ -18,10 +18,10 @@ from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import limited_socket
 from skep.api.labels.table.privileges import SOCKET_ROLE, SOCKET_SCOPE, SOCKETS
-from skep.api.types.access import AccessPolicy
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_access(view: View) -> Iterator[Finding]:

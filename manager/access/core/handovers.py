@@ -8,7 +8,7 @@ from manager.state.core.query import View
 from manager.state.queries.data_owners import get_access_settings, has_scope_identities
 from manager.state.queries.scopes import find_stack_scope
 from skep.api.access.grants import NO_POLICY
-from skep.api.types.access import AccessPolicy, AccessScope, get_scope_name
+from skep.api.types.auth.access import AccessPolicy, AccessScope, get_scope_name
 
 
 def iter_handovers(view: View, policy: AccessPolicy) -> Iterator[str]:

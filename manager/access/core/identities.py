@@ -16,8 +16,8 @@ from manager.state.queries.data_owners import (
 )
 from skep.api.access.grants import NO_POLICY
 from skep.api.stack_patterns import StackMap, covers_stack, is_stack_pattern
-from skep.api.types.access import AccessPolicy
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 def strip_identities(policy: AccessPolicy) -> AccessPolicy:

@@ -20,7 +20,7 @@ from skep.api.stack_patterns import (
     is_stack_pattern,
     list_covering_entries,
 )
-from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 from skep.api.types.nodes import has_engine
 
 _MAX_PATTERN_LENGTH: Final = 50  # leaves room for the name of the scope's first stack

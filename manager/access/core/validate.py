@@ -20,7 +20,7 @@ from skep.api.access.review import check_choice, list_verbs
 from skep.api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
 from skep.api.errors import InvalidArgument
 from skep.api.stack_patterns import MAX_STACK_NAME_LENGTH, is_stack_pattern
-from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.auth.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 
 MAX_POLICY_BYTES: Final = 1 << 20
 _MAX_SUBJECT_LENGTH: Final = 512

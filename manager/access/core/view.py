@@ -44,7 +44,7 @@ from manager.state.queries.secret_versions import VERSION_OF_LABEL
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.stack_patterns import covers_stack, expand_entries
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 Stacks = Collection[str] | Unrestricted
 """A set of stack names and patterns, or `UNRESTRICTED` for all stacks."""

@@ -33,8 +33,8 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import AUTHORITY_NAME, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import Conflict
-from skep.api.types.access import CredentialKind
-from skep.api.types.logins import (
+from skep.api.types.auth.access import CredentialKind
+from skep.api.types.auth.logins import (
     CertificateRequest,
     LoginResponse,
     SessionRequest,

@@ -30,7 +30,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.logins import (
+from skep.api.types.auth.logins import (
     AccessChangeResponse,
     CredentialStatus,
     GroupChange,

@@ -28,7 +28,7 @@ from skep.api.http.authentication import limit_failures
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_access_request, get_principal, get_rights
-from skep.api.types.logins import (
+from skep.api.types.auth.logins import (
     AccessChangeResponse,
     CredentialStatus,
     GroupChange,

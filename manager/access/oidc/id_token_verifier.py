@@ -10,7 +10,7 @@ from manager.outbound.http_client import HttpRequestFailed, request
 from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.outbound.session import ProxyPolicy
 from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from skep.process.clock import Clock
 
 

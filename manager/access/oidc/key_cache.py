@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
 from skep.api.oidc.discovery import ProviderUnavailable, build_discovery_url, decode_metadata
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS

@@ -27,14 +27,14 @@ from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce, derive_session_nonce
-from skep.api.types.access import AccessPolicy
-from skep.api.types.logins import (
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.auth.logins import (
     IdTokenLoginRequest,
     IdTokenSessionRequest,
     LoginResponse,
     TokenResponse,
 )
-from skep.api.types.providers import LoginProvider, Provider
+from skep.api.types.auth.providers import LoginProvider, Provider
 from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)

@@ -18,13 +18,13 @@ from manager.routing.dependencies import body, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.logins import (
+from skep.api.types.auth.logins import (
     IdTokenLoginRequest,
     IdTokenSessionRequest,
     LoginResponse,
     TokenResponse,
 )
-from skep.api.types.providers import LoginProvider
+from skep.api.types.auth.providers import LoginProvider
 
 Env = Annotated[OidcEnv, Depends(get_cluster_env)]
 

@@ -31,7 +31,7 @@ from manager.state.queries.node_status import is_outdated
 from skep.api.cluster_errors import FailedPrecondition
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
-from skep.api.types.gateway import gateway_id
+from skep.api.types.networking.gateway import gateway_id
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 

@@ -15,7 +15,7 @@ from manager.state.refs import get_cluster
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.labels.table.api_port import TLS, TLS_DASHBOARD, TLS_NAMES, TLS_PORT, TLS_WORKERS
-from skep.api.types.api_port import (
+from skep.api.types.auth.api_port import (
     ApiPortOrder,
     ApiPortReport,
     ApiPortState,

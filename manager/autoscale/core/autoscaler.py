@@ -21,7 +21,7 @@ from manager.state.core.apply import StoreEvent
 from manager.state.objects.service import Service
 from skep.api.labels.autoscale import AutoscalePolicy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_PAUSED
-from skep.api.types.autoscale import Metric, MetricStatus, format_load
+from skep.api.types.cluster.autoscale import Metric, MetricStatus, format_load
 
 FALLBACK_AFTER_S: Final = 15.0
 MAX_GROWTH_FACTOR: Final = 10

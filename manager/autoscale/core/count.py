@@ -18,7 +18,7 @@ from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_PAUSED
-from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.cluster.autoscale import ScalingDecision
 from skep.api.types.services import ServiceSpec
 
 MAX_DECISIONS: Final = 10

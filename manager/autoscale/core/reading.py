@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.autoscale import Metric
+from skep.api.types.cluster.autoscale import Metric
 
 # Keeps 0.3 / 0.1 and the like from being rounded up to one more task.
 _ROUNDING_ERROR: Final = 1e-9

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from manager.autoscale.core.reading import Reading
 from manager.state.core.query import View
 from manager.state.queries.node_status import is_live
-from skep.api.types.autoscale import Metric
-from skep.api.types.gateway import GatewayReport, ServiceRequests
+from skep.api.types.cluster.autoscale import Metric
+from skep.api.types.networking.gateway import GatewayReport, ServiceRequests
 
 WINDOW_S: Final = 5.0
 # The window ends a little earlier than now, since gateways report only twice a second.

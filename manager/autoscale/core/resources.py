@@ -17,7 +17,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
 from skep.api.labels.autoscale import AutoscalePolicy
-from skep.api.types.autoscale import Metric
+from skep.api.types.cluster.autoscale import Metric
 from skep.api.types.resources import Limit, ResourceObject
 from skep.api.types.tasks import TaskSpec
 

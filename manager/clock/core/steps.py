@@ -18,8 +18,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import Meta, StoredObject
 from manager.state.objects.task import Task
 from manager.state.queries.downtimes import record_downtime
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateState
-from skep.api.types.stacks import DeployState
 
 
 def has_running_update(view: View) -> bool:

@@ -33,12 +33,12 @@ from manager.state.objects import (
 )
 from manager.state.objects.meta import Meta
 from manager.state.objects.signing_key import SigningKey
-from skep.api.types.access import Credential
-from skep.api.types.autoscale import ScalingDecision
-from skep.api.types.rollouts import RolloutResult
+from skep.api.types.auth.access import Credential
+from skep.api.types.cluster.autoscale import ScalingDecision
+from skep.api.types.data.volume_steps import Snapshot
+from skep.api.types.deploys.rollouts import RolloutResult
 from skep.api.types.services import UpdateStatus
 from skep.api.types.tasks import TaskStatus
-from skep.api.types.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 

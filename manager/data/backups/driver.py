@@ -26,7 +26,7 @@ from manager.state.queries.node_release import has_engine_0_5
 from manager.state.queries.previews import get_preview_id
 from manager.state.queries.volume_ids import find_backup_record
 from manager.state.refs import get_cluster
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     SNAPSHOT_LISTING,
     BackUpVolume,
     BackUpVolumes,

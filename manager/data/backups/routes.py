@@ -12,8 +12,8 @@ from manager.routing.dependencies import Cluster, body
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.backups import BackupRequest, CheckRequest, ResetRequest, ResetResponse
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.backups import BackupRequest, CheckRequest, ResetRequest, ResetResponse
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 router = APIRouter()
 

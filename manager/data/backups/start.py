@@ -26,9 +26,9 @@ from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.backups import BackupRequest, CheckRequest, ResetRequest, ResetResponse
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.backups import BackupRequest, CheckRequest, ResetRequest, ResetResponse
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 _MAX_VOLUMES: Final = 100
 

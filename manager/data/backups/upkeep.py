@@ -16,7 +16,7 @@ from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CheckRepository,
     ForgetSnapshots,
     ListSnapshots,

@@ -29,9 +29,9 @@ from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.local_images import explain_absence
 from manager.state.refs import get_cluster
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.cluster_backups import BackupImage, ClusterSnapshot, SnapshotOrigin
-from skep.api.types.volume_operations import VolumeOperationPhase
-from skep.api.types.volume_steps import (
+from skep.api.types.data.cluster_backups import BackupImage, ClusterSnapshot, SnapshotOrigin
+from skep.api.types.data.volume_operations import VolumeOperationPhase
+from skep.api.types.data.volume_steps import (
     BackUpImage,
     BackUpState,
     ListClusterSnapshots,

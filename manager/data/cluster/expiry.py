@@ -12,8 +12,8 @@ from manager.data.repositories.core.records import get_writer_id
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.objects.backup import CLUSTER_STATE
 from manager.state.queries.downtimes import list_downtimes
-from skep.api.types.cluster_backups import ClusterSnapshot
-from skep.api.types.volume_steps import ForgetClusterSnapshots, ListClusterSnapshots, StepDone
+from skep.api.types.data.cluster_backups import ClusterSnapshot
+from skep.api.types.data.volume_steps import ForgetClusterSnapshots, ListClusterSnapshots, StepDone
 
 _MAX_IDS_PER_STEP: Final = 5000
 

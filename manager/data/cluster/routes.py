@@ -16,8 +16,12 @@ from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.ids import new_object_id
-from skep.api.types.cluster_backups import ClusterBackupRequest, ReplacedNode, ReplacementResponse
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.cluster_backups import (
+    ClusterBackupRequest,
+    ReplacedNode,
+    ReplacementResponse,
+)
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 router = APIRouter()
 

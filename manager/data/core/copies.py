@@ -11,7 +11,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import NodeVolume
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.types.node_volumes import CLONED_COPY_KIND
+from skep.api.types.data.node_volumes import CLONED_COPY_KIND
 from skep.process.times import from_api_time
 
 

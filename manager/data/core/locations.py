@@ -17,7 +17,7 @@ from manager.state.queries.targets import is_live_task
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.process.printable import sanitize_line
 
 

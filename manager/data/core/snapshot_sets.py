@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import from_api_time
 
 

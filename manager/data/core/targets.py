@@ -25,7 +25,7 @@ from manager.state.queries.node_status import assume_registered, is_up
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.targets import is_live_task
 from skep.api.errors import Conflict
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 
 

@@ -33,8 +33,7 @@ from skep.api.errors import Conflict, SkepError
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, annotate_objects, get_principal
-from skep.api.types.image_cleanup import NodeFailure
-from skep.api.types.volume_listing import (
+from skep.api.types.data.volume_listing import (
     CopyOutcome,
     CopyPruneRequest,
     ListedVolume,
@@ -45,6 +44,7 @@ from skep.api.types.volume_listing import (
     VolumeRemoval,
     VolumeRemoveRequest,
 )
+from skep.api.types.distribution.image_cleanup import NodeFailure
 
 router = APIRouter()
 

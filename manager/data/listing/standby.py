@@ -15,7 +15,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.standby_copies import list_standby_copies
 from manager.state.queries.volume_ids import list_volume_claims
 from manager.tunnel.tunnels import OpenStream
-from skep.api.types.volume_listing import ListedStandby, ListedVolume
+from skep.api.types.data.volume_listing import ListedStandby, ListedVolume
 from skep.process.times import to_api_time
 
 _MAX_CONCURRENT_READS: Final = 16

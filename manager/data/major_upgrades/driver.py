@@ -44,8 +44,8 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.errors import Conflict
+from skep.api.types.data.volume_steps import ExaminedTask, ExamineTask, StageDump, StepDone
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import ExaminedTask, ExamineTask, StageDump, StepDone
 from skep.process.times import SECOND_NS
 
 # What a rehearsal does not include: the old server's stop and the new one's start.

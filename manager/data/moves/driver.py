@@ -21,7 +21,7 @@ from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.peer_address import get_peer_address
 from manager.state.queries.standby_copies import list_standby_copies
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CopyResult,
     CopyVolumes,
     FlushTask,

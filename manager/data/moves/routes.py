@@ -12,7 +12,7 @@ from manager.routing.dependencies import Cluster, body
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
+from skep.api.types.data.volume_operations import MoveRequest, VolumeOperationStatus
 
 router = APIRouter()
 

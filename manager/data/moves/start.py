@@ -17,7 +17,7 @@ from skep.api.access.rights import AdminRequired
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
+from skep.api.types.data.volume_operations import MoveRequest, VolumeOperationStatus
 
 _MAX_NAMES: Final = 100
 

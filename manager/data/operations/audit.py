@@ -14,7 +14,7 @@ from skep.api.access.request import AuditedObject, Detail
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import SkepError
 from skep.api.http.principals import annotate, annotate_objects, get_annotations
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 _MAX_VOLUMES: Final = 100  # a request for more is invalid
 

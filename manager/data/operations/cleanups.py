@@ -16,8 +16,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.errors import SkepError
+from skep.api.types.data.volume_steps import DiscardStaging, KeptCopy, RetireVolume, StepDone
 from skep.api.types.nodes import NodeState
-from skep.api.types.volume_steps import DiscardStaging, KeptCopy, RetireVolume, StepDone
 from skep.process.backoff import Backoff
 
 log = structlog.get_logger(__name__)

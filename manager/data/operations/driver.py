@@ -17,7 +17,7 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.behavior_changes.v0_5_data import LISTINGS_OF_OLD_NODES
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     ForgetClusterSnapshots,
     ForgetSnapshots,
     StepEvent,

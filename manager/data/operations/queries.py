@@ -21,9 +21,9 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.data.volume_operations import VolumeOperationPhase, VolumeOperationStatus
+from skep.api.types.data.volume_steps import StepEvent
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationPhase, VolumeOperationStatus
-from skep.api.types.volume_steps import StepEvent
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
 

@@ -16,7 +16,7 @@ from manager.data.operations.queries import (
 from manager.routing.dependencies import Query, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 router = APIRouter()
 

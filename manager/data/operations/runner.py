@@ -32,7 +32,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.process.backoff import Backoff
 from skep.process.tasks import wait_first
 

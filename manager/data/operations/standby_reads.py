@@ -11,7 +11,7 @@ from manager.state.core.query import View
 from manager.state.objects.standby_copy import StandbyCopy
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import SkepError
-from skep.api.types.volume_steps import ReadStandbyCopy, StandbyPass
+from skep.api.types.data.volume_steps import ReadStandbyCopy, StandbyPass
 
 _TIMEOUT_S: Final = 10.0
 

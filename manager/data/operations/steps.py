@@ -18,8 +18,8 @@ from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.volume_operations import select_last_lines
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_operations import select_last_lines
+from skep.api.types.data.volume_steps import (
     STEP_PATH,
     STEP_VERSION_PARAMETER,
     StepEvent,

@@ -15,7 +15,7 @@ from manager.data.repositories.core.records import (
 from manager.state.core.transaction import Transaction
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
-from skep.api.types.volume_steps import OpenRepository, RepositoryInfo
+from skep.api.types.data.volume_steps import OpenRepository, RepositoryInfo
 
 _QUEUE_TIMEOUT_S: Final = 24 * 3600.0
 _QUEUE_POLL_S: Final = 0.25

@@ -37,7 +37,7 @@ from manager.state.objects.restore import Fallback, GroupRestore, RestoredVolume
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
 from skep.api.errors import Conflict, Unavailable
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CheckInstall,
     DiscardStaging,
     InstallVolume,

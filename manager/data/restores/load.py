@@ -41,9 +41,9 @@ from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD, BACKUP_STOP
 from skep.api.reasons.tasks import TaskReason
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_steps import CreateStaging, StepDone, build_staging_name
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationKind
-from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
 
 AdaptTask = Callable[[Task, VolumeOperation], Task]
 """Changes the task of a load before it is stored."""

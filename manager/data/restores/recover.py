@@ -44,7 +44,7 @@ from manager.tunnel.tunnels import OpenStream
 from skep.api.behavior_changes.v0_5_data import PARTIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
+from skep.api.types.data.restores import RecoveryPlan, RecoveryRequest, RestorePlan
 
 _MAX_GIVEN_UP: Final = 1000
 

@@ -31,7 +31,7 @@ from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from skep.api.ids import new_object_id
-from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
+from skep.api.types.data.restores import RecoveryPlan, RecoveryRequest, RestorePlan
 from skep.process.printable import sanitize_line
 
 ReadSnapshots: TypeAlias = Callable[

@@ -14,7 +14,7 @@ from manager.tunnel.tunnels import OpenStream
 from skep.api.behavior_changes.v0_5_data import PARTIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
+from skep.api.types.data.restores import RestorePlan, VolumeRestoreRequest
 from skep.process.times import to_api_time
 
 

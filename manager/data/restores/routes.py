@@ -17,7 +17,7 @@ from manager.routing.dependencies import Cluster, Query, body
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.restores import (
+from skep.api.types.data.restores import (
     RecoveryPlan,
     RecoveryRequest,
     RestorePlan,

@@ -39,8 +39,8 @@ from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.types.restores import LIST_TIMEOUT_S, SnapshotList
-from skep.api.types.volume_steps import SNAPSHOT_LISTING, ListSnapshots, PartialSnapshots
+from skep.api.types.data.restores import LIST_TIMEOUT_S, SnapshotList
+from skep.api.types.data.volume_steps import SNAPSHOT_LISTING, ListSnapshots, PartialSnapshots
 from skep.process.printable import sanitize_line
 
 

@@ -14,7 +14,7 @@ from manager.data.restores.core.progress import (
 from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
 from manager.data.restores.load import AdaptTask, load_dump
 from manager.state.objects.owners import get_owner
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CreateStaging,
     FetchSnapshot,
     StepDone,

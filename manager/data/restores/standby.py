@@ -17,7 +17,7 @@ from manager.data.restores.core.standby import (
 )
 from manager.state.core.query import View
 from manager.tunnel.tunnels import OpenStream
-from skep.api.types.volume_steps import ReadStandbyCopy, StandbyPass
+from skep.api.types.data.volume_steps import ReadStandbyCopy, StandbyPass
 
 
 async def read_offers(

@@ -20,7 +20,7 @@ from manager.state.queries.data_owners import find_snapshot_scope
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.restores import SelectedSnapshots, SnapshotSelection
+from skep.api.types.data.restores import SelectedSnapshots, SnapshotSelection
 
 
 async def hand_over_snapshots(

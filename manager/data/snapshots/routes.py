@@ -11,7 +11,7 @@ from manager.routing.dependencies import Cluster, Query, body
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.restores import SelectedSnapshots, SnapshotSelection
+from skep.api.types.data.restores import SelectedSnapshots, SnapshotSelection
 
 Selection = Annotated[SnapshotSelection, body(SnapshotSelection)]
 

@@ -32,7 +32,7 @@ from manager.state.queries.scopes import find_stack_scope
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.services import VOLUME_USE
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CheckInstall,
     CopyResult,
     CopyVolumes,

@@ -27,7 +27,7 @@ from manager.state.queries.peer_address import get_peer_address
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Conflict, SkepError
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     CopyVolumes,
     DiscardStaging,
     OfferVolumes,

@@ -13,7 +13,7 @@ from manager.data.standby.passes import StandbyEnv
 from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
-from skep.api.types.volume_steps import FindLeftFiles, LeftFiles, VolumeDefinition
+from skep.api.types.data.volume_steps import FindLeftFiles, LeftFiles, VolumeDefinition
 from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)

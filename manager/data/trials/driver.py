@@ -28,8 +28,7 @@ from manager.state.queries.node_status import get_node_name
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_TRIAL_START
-from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     SNAPSHOT_LISTING,
     ExaminedTask,
     ExamineTask,
@@ -37,6 +36,7 @@ from skep.api.types.volume_steps import (
     MeasureMemory,
     PartialSnapshots,
 )
+from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first
 from skep.process.times import DAY_NS

@@ -17,8 +17,8 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.ids import new_object_id
-from skep.api.types.backups import TrialRequest
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.backups import TrialRequest
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 router = APIRouter()
 

@@ -28,7 +28,7 @@ from manager.state.queries.image_registry import get_registry
 from manager.state.queries.images import get_image
 from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import get_min_wire_version
-from skep.api.types.assignments import (
+from skep.api.types.cluster.assignments import (
     AssignedConfig,
     AssignedNetwork,
     AssignedSecret,

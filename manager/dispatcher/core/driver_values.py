@@ -20,7 +20,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import get_original_name
 from skep.api.labels.change_mode import is_reloadable
-from skep.api.types.assignments import AssignedSecret
+from skep.api.types.cluster.assignments import AssignedSecret
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import TaskState
 from skep.vault.core.sources import is_leased

@@ -40,8 +40,8 @@ from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.types.cluster_networks import PortConfig, PublishMode
-from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import Member, OverlayGroup, OverlayService, canary_side_id
+from skep.api.types.networking.gateway import gateway_id
+from skep.api.types.networking.overlay import Member, OverlayGroup, OverlayService, canary_side_id
 from skep.api.types.tasks import TaskState
 
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from manager.allocator.core.network_keys import get_keyring
 from manager.dispatcher.core.overlay_networks import NetworkFeeds, OverlayNetworks
 from manager.state.core.query import View
-from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayKey
+from skep.api.types.networking.gateway import gateway_id
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayKey
 
 
 @dataclass(slots=True)

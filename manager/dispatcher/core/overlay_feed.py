@@ -19,7 +19,7 @@ from manager.rollouts.core.traffic import split_side_id
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.overlay import (
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

@@ -46,7 +46,7 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target_of
 from skep.api.labels.replication import has_role_probe
 from skep.api.node_networks import is_node_local
-from skep.api.types.overlay import Member, probe_partner_id
+from skep.api.types.networking.overlay import Member, probe_partner_id
 
 _PARTNERS_PER_DIRECTION: Final = 2
 

@@ -21,7 +21,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.table.networks import DNS_EARLY
-from skep.api.types.gateway import gateway_id
+from skep.api.types.networking.gateway import gateway_id
 
 
 @dataclass(slots=True)

@@ -20,7 +20,7 @@ from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import map_targets
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 
 
 def find_former_ports(

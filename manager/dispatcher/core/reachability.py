@@ -15,7 +15,7 @@ from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import has_session, is_live
 from manager.state.queries.targets import is_target
-from skep.api.types.node_health import BrokenPath
+from skep.api.types.monitoring.node_health import BrokenPath
 from skep.api.types.nodes import has_engine
 from skep.api.wire_version import supported_version
 

@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node
-from skep.api.types.api_port import ApiPortOrder
+from skep.api.types.auth.api_port import ApiPortOrder
+from skep.api.types.networking.wireguard import WireGuardPhase
 from skep.api.types.nodes import NodeRole
-from skep.api.types.wireguard import WireGuardPhase
 
 # Agents prefer followers, because the leader has more load.
 LEADER_WEIGHT = 1

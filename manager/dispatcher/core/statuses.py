@@ -13,9 +13,9 @@ from manager.state.objects.task import Task
 from manager.state.queries.task_state import apply_status
 from skep.api.anonymous_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_name
 from skep.api.errors import Forbidden, InvalidArgument
-from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
-from skep.api.types.readiness import MAX_PORTS
-from skep.api.types.replication import ReplicationStatus
+from skep.api.types.data.claims import KEEPS_ANONYMOUS_LABEL
+from skep.api.types.data.replication import ReplicationStatus
+from skep.api.types.deploys.readiness import MAX_PORTS
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.printable import sanitize_line
 from skep.process.times import from_api_time, to_api_time

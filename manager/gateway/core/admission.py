@@ -18,7 +18,7 @@ from skep.api.labels.http import http_settings, parse_http_labels
 from skep.api.labels.ingress import health_ports
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.labels.tasks import has_same_template
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.networking.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.services import ServiceSpec
 
 _NEEDS_OVERLAY_REASON = "the gateway reaches tasks on overlay networks only"

@@ -44,7 +44,7 @@ from skep.api.labels.certificate import (
 )
 from skep.api.labels.table.cluster import ACME_DNS
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE
-from skep.api.types.gateway import HostCertificate, HttpRoute
+from skep.api.types.networking.gateway import HostCertificate, HttpRoute
 from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
 

@@ -13,7 +13,7 @@ from skep.api.labels.table.listeners import (
     GATEWAY_HTTPS_PORT,
     GATEWAY_PROXY_PROTOCOL,
 )
-from skep.api.types.gateway import ListenerSettings
+from skep.api.types.networking.gateway import ListenerSettings
 
 
 def read_listener_settings(labels: Mapping[str, str]) -> ListenerSettings:

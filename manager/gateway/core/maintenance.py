@@ -24,9 +24,9 @@ from skep.api.labels.table.http_options import (
     MAINTENANCE_RETRY_AFTER,
     MAINTENANCE_TEXT,
 )
-from skep.api.types.http_options import MAX_PAGE_BYTES, MaintenancePage
-from skep.api.types.overview import Finding, FindingLevel
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import Finding, FindingLevel
+from skep.api.types.networking.http_options import MAX_PAGE_BYTES, MaintenancePage
 from skep.process.times import SECOND_NS
 
 _HTML: Final = "text/html; charset=utf-8"

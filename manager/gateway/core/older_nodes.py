@@ -23,7 +23,7 @@ from skep.api.labels.registry import list_labels
 from skep.api.labels.table.http import HTTP_HOST, HTTP_HTTPS_REDIRECT, HTTP_STICKY, HTTP_TARGET_PORT
 from skep.api.labels.table.http_options import HTTP_ALLOW_PREFLIGHT, HTTP_MAINTENANCE, HTTP_OPTIONS
 from skep.api.labels.table.listeners import LISTENERS
-from skep.api.types.gateway import ListenerSettings
+from skep.api.types.networking.gateway import ListenerSettings
 from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
 

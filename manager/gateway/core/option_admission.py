@@ -25,7 +25,7 @@ from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT, HTTP_
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH, HTTP_MAINTENANCE
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
 _MAX_LISTED_PORTS: Final = 5

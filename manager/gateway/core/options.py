@@ -30,7 +30,7 @@ from skep.api.labels.table.http_options import (
     HTTP_STRIP_PREFIX,
     MAINTENANCE_PAGE,
 )
-from skep.api.types.http_options import HttpOptions, PasswordFile
+from skep.api.types.networking.http_options import HttpOptions, PasswordFile
 
 
 def build_options(view: View, labels: Labels) -> HttpOptions:

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from msgspec import Struct
 
-from skep.api.types.gateway import MAX_PEM_BYTES
+from skep.api.types.networking.gateway import MAX_PEM_BYTES
 from skep.process.times import SECOND_NS
 
 MAX_BYTES: Final = 64 * 1024

@@ -23,7 +23,7 @@ from skep.api.behavior_changes.v0_6 import BROKEN_RESPONSES, PAGE_ASSETS
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.rollout_requests import keeps_assets
-from skep.api.types.gateway import HttpRoute, Split
+from skep.api.types.networking.gateway import HttpRoute, Split
 
 
 def build_route(

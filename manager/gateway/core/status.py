@@ -43,7 +43,12 @@ from skep.api.labels.http import http_settings
 from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.cluster import ACME_DNS
 from skep.api.labels.table.http import ACME, HTTP_TARGET_PORT
-from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus, WildcardStatus
+from skep.api.types.networking.gateway import (
+    GatewayReport,
+    GatewayStatus,
+    RouteStatus,
+    WildcardStatus,
+)
 from skep.process.times import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"

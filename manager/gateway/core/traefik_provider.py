@@ -45,7 +45,7 @@ from skep.api.labels.traefik import (
     traefik_labels,
 )
 from skep.api.node_networks import is_node_local
-from skep.api.types.gateway import RequestField, Split
+from skep.api.types.networking.gateway import RequestField, Split
 
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")
 _STICKY_OPTION: Final = "loadbalancer.sticky.cookie.httponly"

@@ -35,7 +35,7 @@ from skep.api.labels.table.rollouts import Strategy
 from skep.api.labels.tasks import has_same_template
 from skep.api.labels.traefik import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
-from skep.api.types.gateway import GatewayReport
+from skep.api.types.networking.gateway import GatewayReport
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ServiceSpec
 

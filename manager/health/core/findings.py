@@ -19,10 +19,10 @@ from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_up
 from skep.api.labels.certificate import list_host_names
 from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeState
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
 from skep.process.printable import sanitize_line
 
 _MAX_FINDINGS: Final = 10

@@ -12,7 +12,7 @@ from heapq import heapify, heappop, heappush
 
 from manager.scheduler.core.partitions import has_overlay_address
 from manager.state.core.query import View
-from skep.api.types.node_health import BrokenPath, HealthReport
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeRole
 from skep.api.types.tasks import TaskState
 

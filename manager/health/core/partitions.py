@@ -13,7 +13,7 @@ from manager.scheduler.core.partitions import NO_PARTITIONED_NODES, PartitionedN
 from manager.state.core.query import View
 from manager.state.queries.compatibility import is_change_disabled
 from skep.api.behavior_changes.v0_4 import PARTITIONED_NODES
-from skep.api.types.node_health import BrokenPath, HealthReport
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState
 
 CONFIRM_DELAY_S: Final = 3.0

@@ -11,7 +11,12 @@ from collections.abc import Callable, Mapping
 from msgspec.structs import replace
 
 from manager.health.core.evidence import Evidence
-from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, HealthReport, sanitize_report
+from skep.api.types.monitoring.node_health import (
+    MIN_LINK_MTU,
+    BrokenPath,
+    HealthReport,
+    sanitize_report,
+)
 
 
 class LinkMtus:

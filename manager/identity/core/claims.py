@@ -24,7 +24,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
 from skep.api.labels.table.privileges import SYNC_AUDIENCE
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 from skep.vault.core.sources import is_leased

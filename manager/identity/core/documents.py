@@ -10,7 +10,7 @@ from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import NotFound
 from skep.api.labels.table.cluster import IDENTITY_ISSUER
-from skep.api.types.identity import SigningKeyState, SigningKeyStatus
+from skep.api.types.auth.identity import SigningKeyState, SigningKeyStatus
 from skep.process.times import to_api_time
 
 ALGORITHM: Final = "RS256"

@@ -27,9 +27,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
 from skep.api.labels.identity_token import MAX_LIFETIME_S
-from skep.api.types.identity import SigningKeyState
-from skep.api.types.identity import SigningKeyState as State
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.auth.identity import SigningKeyState
+from skep.api.types.auth.identity import SigningKeyState as State
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.times import DAY_NS, SECOND_NS
 
 _RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * SECOND_NS

@@ -16,7 +16,7 @@ from manager.images.cleanup.core.needs import (
 from manager.images.tracker import ImageTracker
 from manager.state.core.query import View
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery
+from skep.api.types.distribution.image_cleanup import ImageNeed, NeedQuery
 from skep.process.clock import Clock
 
 # A new leader lacks its predecessor's leases, so it first lets those clients write their specs.

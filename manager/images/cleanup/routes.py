@@ -18,7 +18,7 @@ from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.image_prune import PRUNE_PARAMETERS, parse_prune_options
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_principal
-from skep.api.types.image_cleanup import ClusterImageList, NodePruneReport, StoredImage
+from skep.api.types.distribution.image_cleanup import ClusterImageList, NodePruneReport, StoredImage
 
 router = APIRouter()
 

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from manager.images.core.copies import CopyPlan
 from manager.state.objects.image import LocalImage
-from skep.api.types.cluster_images import ImageGrant, KeepOrder
+from skep.api.types.distribution.cluster_images import ImageGrant, KeepOrder
 
 T = TypeVar("T")
 

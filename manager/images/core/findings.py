@@ -11,7 +11,7 @@ from manager.state.core.query import View
 from manager.state.objects.image import LocalImage, local_image_id
 from manager.state.queries.local_images import counts_as_copy, explain_absence
 from manager.state.queries.scopes import get_image_namespace
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.times import MINUTE_NS
 
 _FAILING_FOR_NS: Final = MINUTE_NS

@@ -9,7 +9,7 @@ from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
 from skep.api.image_mounts import iter_mounted_images
 from skep.api.references import parse_normalized
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 
 
 def is_needed_by_task(view: View, node_id: str, grant: ImageGrant) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     MAX_REPORTED_IMAGES,
     ImageReport,
     PeerEndpoint,

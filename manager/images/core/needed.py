@@ -18,8 +18,8 @@ from manager.state.queries.images import get_image
 from manager.state.queries.specs_in_use import specs_in_use, task_specs_in_use
 from manager.state.queries.task_state import is_active
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.assignments import Confinement
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.api.types.services import UpdateState
 
 _FINISHED_STATES: Final = (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)

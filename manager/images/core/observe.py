@@ -15,7 +15,7 @@ from manager.images.core.inventory import ImageInventory, NodeImage
 from manager.state.core.query import View
 from manager.state.objects.image import LocalImage, LocalTag
 from manager.state.queries.task_state import is_active
-from skep.api.types.cluster_images import is_retention_tag
+from skep.api.types.distribution.cluster_images import is_retention_tag
 
 _MAX_TAGS: Final = 8
 _MAX_SAMPLED_TASKS: Final = 32

@@ -15,7 +15,7 @@ from manager.state.objects.image import LocalImage
 from manager.state.objects.owners import get_owner
 from manager.state.queries.scopes import get_image_namespace
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.cluster_images import ReportedImage, get_retention_tag
+from skep.api.types.distribution.cluster_images import ReportedImage, get_retention_tag
 from skep.api.types.nodes import NodeRole
 
 

@@ -15,7 +15,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.images import get_image
 from manager.state.queries.scopes import get_image_namespace
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
 
 

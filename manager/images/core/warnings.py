@@ -17,7 +17,7 @@ from manager.state.queries.local_images import describe_missing_image, list_olde
 from manager.state.queries.node_status import get_node_name
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import InvalidReference, Reference, parse_normalized
-from skep.api.types.stack_builds import is_built_from
+from skep.api.types.deploys.stack_builds import is_built_from
 
 _MAX_EXAMINED_NAMES: Final = 1000
 

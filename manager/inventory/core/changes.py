@@ -13,7 +13,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import NODE_VOLUMES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import NodeVolume, VolumeInventory, node_volume_id
-from skep.api.types.node_volumes import (
+from skep.api.types.data.node_volumes import (
     InventoryReply,
     InventoryReport,
     ReportedVolume,

@@ -21,7 +21,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import find_namesake_nodes
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.tasks import TaskState
 
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED)

@@ -8,9 +8,9 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.tasks import TaskSpec
 
 _NODE_LOCAL_STORAGE_TYPES = (VolumeStorage.LOCAL, VolumeStorage.PLUGIN)

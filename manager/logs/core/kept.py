@@ -16,7 +16,7 @@ from skep.api.access.operation import Action, Resource
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.stack_patterns import covers_stack
-from skep.api.types.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
 from skep.api.types.nodes import has_engine
 
 _MAX_NAMED_NODES: Final = 10

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Final
 
-from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
+from skep.api.types.monitoring.logs import LIVE_WATERMARK_NS, LogPosition
 
 BUFFER_BYTES: Final = 1 << 20
 MAX_BUFFER_BYTES: Final = 64 << 20

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.objects.task import Task
-from skep.api.types.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
 from skep.api.types.tasks import TaskState
 
 

@@ -28,7 +28,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.alert import Alert, AlertQueue
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.overview import Finding
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first

@@ -34,8 +34,8 @@ from manager.reporting.traffic_verdicts import (
     TrafficVerdicts,
 )
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.gateway import RequestCount, StatusClass
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import FindingLevel as Level
+from skep.api.types.networking.gateway import RequestCount, StatusClass
 from skep.process.clock import Clock, wait_for_poll
 from skep.process.time_slice import TimeSlice, iter_batches
 from skep.process.times import SECOND_NS

@@ -21,7 +21,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import encode_principal
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.cluster_events import KEEPALIVE_S, ClusterEvent, ContainerEventBatch
+from skep.api.types.monitoring.cluster_events import KEEPALIVE_S, ClusterEvent, ContainerEventBatch
 from skep.api.types.nodes import NodeState
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock

@@ -16,7 +16,7 @@ from manager.state.queries.data_owners import map_inherited_indexes
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
-from skep.api.types.cluster_events import ClusterEvent
+from skep.api.types.monitoring.cluster_events import ClusterEvent
 
 router = APIRouter()
 

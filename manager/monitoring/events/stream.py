@@ -27,7 +27,7 @@ from manager.monitoring.events.node_source import EventsEnv, read_node
 from manager.state.objects.node import Node
 from manager.state.refs import get_cluster
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
+from skep.api.types.monitoring.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
 from skep.api.types.nodes import has_engine
 from skep.process.tasks import cancel
 

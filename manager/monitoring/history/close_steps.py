@@ -9,7 +9,7 @@ import structlog
 from manager.reporting.history import FINE_STEP_S, MAX_ROWS, HistoryStep, pack_traffic, pack_usage
 from manager.reporting.stats_series import SeriesTable
 from manager.reporting.stats_store import StatsStore
-from skep.api.types.usage import Usage
+from skep.api.types.monitoring.usage import Usage
 from skep.process.clock import Clock
 from skep.process.time_slice import iter_batches
 from skep.process.times import SECOND_NS

@@ -25,7 +25,7 @@ from manager.swarm.status import get_cluster_status
 from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.overview import Finding, Overview
+from skep.api.types.monitoring.overview import Finding, Overview
 
 log = structlog.get_logger(__name__)
 

@@ -19,7 +19,7 @@ from manager.tunnel.tunnels import OpenStream
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import InvalidArgument
-from skep.api.types.overview import MAX_NAMED_FINDINGS, Finding, FindingLevel, Overview
+from skep.api.types.monitoring.overview import MAX_NAMED_FINDINGS, Finding, FindingLevel, Overview
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS, from_api_time

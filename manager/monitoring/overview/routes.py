@@ -16,7 +16,7 @@ from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
-from skep.api.types.overview import Overview
+from skep.api.types.monitoring.overview import Overview
 
 Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 

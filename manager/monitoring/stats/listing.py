@@ -30,7 +30,13 @@ from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
 from manager.state.refs import resolve, resolve_service
 from skep.api.filters import Filters
-from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
+from skep.api.types.monitoring.cluster_stats import (
+    NodeStats,
+    ServiceStats,
+    StatsPage,
+    StatsT,
+    TaskStats,
+)
 from skep.process.time_slice import TimeSlice, iter_batches
 
 _HISTORY_BATCH_SIZE = 2

@@ -9,7 +9,7 @@ from manager.reporting.stats_series import RETENTION_S, SeriesTable
 from manager.reporting.stats_store import StatsStore
 from manager.state.core.query import Rows
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 from skep.process.clock import Clock
 from skep.process.time_slice import iter_batches
 

@@ -28,7 +28,13 @@ from manager.routing.local_call import FORWARDED_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.cluster_stats import NodeStats, ServiceStats, SortKey, StatsPage, TaskStats
+from skep.api.types.monitoring.cluster_stats import (
+    NodeStats,
+    ServiceStats,
+    SortKey,
+    StatsPage,
+    TaskStats,
+)
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 
 Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]

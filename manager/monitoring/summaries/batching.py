@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final, TypeVar
 
 from manager.reporting.search import to_natural_key
-from skep.api.types.summaries import RowT, SummaryPage
+from skep.api.types.monitoring.summaries import RowT, SummaryPage
 from skep.process.time_slice import TimeSlice
 
 T = TypeVar("T")

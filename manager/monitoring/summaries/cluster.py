@@ -21,9 +21,9 @@ from manager.state.objects.secret import Secret
 from manager.state.queries.node_status import is_up
 from manager.state.queries.secret_versions import is_older_version
 from manager.tasks.index_cache import TaskIndexCache
-from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.monitoring.cluster_stats import ResourceAmount
+from skep.api.types.monitoring.summaries import CertificateExpiry, ClusterSummary
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.summaries import CertificateExpiry, ClusterSummary
 from skep.process.times import to_api_time
 
 _MAX_EXPIRIES: Final = 5

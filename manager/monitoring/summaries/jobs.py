@@ -11,7 +11,7 @@ from manager.orchestrator.core.cron_schedule import CronSchedule, find_next_run_
 from manager.runs.core.job import describe_run
 from manager.state.core.query import View
 from manager.state.objects.service import Service
-from skep.api.types.summaries import JobSummary
+from skep.api.types.monitoring.summaries import JobSummary
 from skep.process.times import to_api_time
 
 

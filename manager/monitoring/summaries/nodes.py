@@ -15,8 +15,8 @@ from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import counts_as_running
 from manager.state.refs import resolve
+from skep.api.types.monitoring.summaries import NodeSelection, NodeSummary, SummaryPage
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.summaries import NodeSelection, NodeSummary, SummaryPage
 
 
 async def summarize_nodes(

@@ -32,7 +32,7 @@ from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_access_request
 from skep.api.http.query import Arguments
-from skep.api.types.summaries import (
+from skep.api.types.monitoring.summaries import (
     ClusterSummary,
     NodeSelection,
     NodeSummary,

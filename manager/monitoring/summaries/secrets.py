@@ -32,7 +32,7 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.refs import resolve
 from skep.api.labels.table.secrets import SEALED
-from skep.api.types.summaries import SecretSummary, SummaryPage
+from skep.api.types.monitoring.summaries import SecretSummary, SummaryPage
 from skep.process.times import to_api_time
 
 

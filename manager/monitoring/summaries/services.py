@@ -29,9 +29,9 @@ from manager.state.refs import resolve_service
 from manager.tasks.core.index import TaskIndex
 from manager.tasks.index_cache import TaskIndexCache
 from skep.api.labels.http import http_settings
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.summaries import ServiceSummary, StackSummary, SummaryPage
 from skep.api.types.services import UpdateConfig, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
 from skep.process.times import to_api_time
 
 

@@ -30,7 +30,7 @@ from manager.state.refs import resolve, resolve_task
 from manager.tasks.core.index_entry import TaskEntry, get_recency_key
 from manager.tasks.index_cache import TaskIndexCache
 from manager.tasks.render import get_displayed_status
-from skep.api.types.summaries import SummaryPage, TaskOrder, TaskSelection, TaskSummary
+from skep.api.types.monitoring.summaries import SummaryPage, TaskOrder, TaskSelection, TaskSummary
 from skep.process.times import ZERO_TIME, to_api_time
 
 # For up to this many tasks, building a separate index is faster than filtering the full index.

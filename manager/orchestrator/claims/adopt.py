@@ -34,7 +34,7 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.claims import ClaimStatus, describe_data
+from skep.api.types.data.claims import ClaimStatus, describe_data
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -53,7 +53,7 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.claims import ClaimState, ClaimStatus
+from skep.api.types.data.claims import ClaimState, ClaimStatus
 from skep.api.types.tasks import TaskState
 
 _MAX_SLOT_DIGITS = 9

@@ -12,7 +12,7 @@ from manager.routing.dependencies import Cluster, Query
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.claims import WARNING_HEADER, ClaimStatus
+from skep.api.types.data.claims import WARNING_HEADER, ClaimStatus
 
 router = APIRouter()
 

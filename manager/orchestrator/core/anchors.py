@@ -33,7 +33,7 @@ from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_4 import ABSENT_DAEMON_UPDATES
 from skep.api.behavior_changes.v0_5_data import VOLUMES_OF_ABSENT_DAEMONS
 from skep.api.labels.backups import has_backup_settings
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability
 
 

@@ -52,8 +52,8 @@ from skep.api.labels.table.services import (
     parse_dependency,
     split_dependencies,
 )
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 

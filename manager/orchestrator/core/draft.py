@@ -36,7 +36,7 @@ from manager.state.objects.task import CrashCount, Task
 from manager.state.queries.node_status import is_silent, is_up
 from manager.state.queries.replication import is_group_task
 from manager.state.queries.targets import is_target
-from skep.api.types.readiness import ReadinessCheck, ReadinessReport
+from skep.api.types.deploys.readiness import ReadinessCheck, ReadinessReport
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()

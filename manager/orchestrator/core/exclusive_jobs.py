@@ -31,8 +31,8 @@ from manager.state.queries.task_groups import group_tasks, select_tasks
 from skep.api.behavior_changes.v0_5 import EXCLUSIVE_JOBS
 from skep.api.labels.table.services import DEPENDS_ON, Condition, OverlapPolicy
 from skep.api.remedies import NodeFault, describe_remedy
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 

@@ -42,7 +42,7 @@ from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS
 from skep.api.labels.tasks import has_same_tasks
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time

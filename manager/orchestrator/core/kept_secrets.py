@@ -23,9 +23,9 @@ from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import find_latest
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def keeps_secrets(view: View | Transaction, service: Service) -> bool:

@@ -25,8 +25,8 @@ from manager.state.queries.stacks import has_stack_default, list_revisions, list
 from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.credential_values import list_credentials, locate_credentials
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
 
 MAX_FORMER_CREDENTIALS: Final = 500
 _MAX_COPIES: Final = 100

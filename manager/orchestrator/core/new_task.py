@@ -21,7 +21,7 @@ from skep.api.labels.traefik import get_direct_task_port
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
 from skep.api.previews import PREVIEW_LABEL
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time
 from skep.vault.core.sources import is_leased

@@ -49,10 +49,10 @@ from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import VolumeUse, describe_data
 from skep.api.types.containers import Mount
+from skep.api.types.data.claims import VolumeUse, describe_data
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")

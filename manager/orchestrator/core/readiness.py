@@ -27,7 +27,7 @@ from skep.api.behavior_changes.v0_6 import TRUNCATED_ANSWERS
 from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import list_client_ports, list_routed_ports, map_targets
-from skep.api.types.readiness import (
+from skep.api.types.deploys.readiness import (
     ANY_PORT,
     READINESS_CHECK_LABEL,
     PortReport,
@@ -35,8 +35,8 @@ from skep.api.types.readiness import (
     ReadinessCheck,
     ReadinessReport,
 )
+from skep.api.types.deploys.stacks import DEFAULT_DEADLINE_NS, NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DEFAULT_DEADLINE_NS, NAMESPACE_LABEL
 from skep.process.times import SECOND_NS
 
 _MAX_COMPARED_TASKS: Final = 16

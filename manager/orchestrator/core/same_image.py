@@ -11,8 +11,8 @@ from manager.state.queries.images import get_image
 from manager.state.queries.targets import is_live_task
 from skep.api.databases import get_program_image
 from skep.api.labels.table.services import BUILT_FROM
+from skep.api.types.deploys.stack_builds import UNKNOWN_SOURCE, is_built_from
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import UNKNOWN_SOURCE, is_built_from
 from skep.api.types.tasks import TaskSpec
 
 

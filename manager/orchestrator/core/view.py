@@ -12,8 +12,8 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.types.deploys.readiness import ReadinessCheck
 from skep.api.types.objects import Driver
-from skep.api.types.readiness import ReadinessCheck
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""

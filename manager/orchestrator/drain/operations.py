@@ -29,8 +29,8 @@ from manager.state.queries.targets import is_target
 from manager.state.refs import resolve
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.errors import InvalidArgument
-from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.cluster.drain_plans import DrainAction, DrainMove, DrainPlan
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.api.types.nodes import DrainRequest, DrainStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import DAY_NS

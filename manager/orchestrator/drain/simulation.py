@@ -33,8 +33,8 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.replication import list_members
 from manager.state.queries.task_state import apply_status
 from skep.api.reasons.nodes import NodeReason
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
-from skep.api.types.replication import MemberRole, ReplicationStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.times import MILLISECOND_NS
 

@@ -9,8 +9,8 @@ from typing import Final
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.queries.node_status import is_lost
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 OVERLOAD_LAG_S: Final = 0.5
 """A manager is overloaded while most work waits at least this long."""

@@ -12,7 +12,7 @@ from manager.state.queries.previews import find_preview, list_uncleaned_nodes
 from manager.state.queries.stacks import find_latest, list_services
 from manager.upgrades.core.features import ENVIRONMENTS, FeatureUnavailable
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.environments import StackEnvironment
+from skep.api.types.deploys.environments import StackEnvironment
 from skep.process.times import DAY_NS, SECOND_NS
 
 _MAX_NAME_LENGTH: Final = 1024

@@ -14,8 +14,8 @@ from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_copies
 from skep.api.previews import is_slot_volume
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
-from skep.api.types.stacks import StackSpec
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.deploys.stacks import StackSpec
 
 
 def list_adoption_errors(tx: Transaction, stack: StackSpec) -> list[str]:

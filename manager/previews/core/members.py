@@ -19,8 +19,8 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.preview_volumes import expand_volume_names
 from manager.state.queries.specs_in_use import specs_in_use
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 State: TypeAlias = View | Transaction
 _MemberT = TypeVar("_MemberT", Service, Network, Secret, Config)

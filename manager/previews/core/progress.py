@@ -19,9 +19,9 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.previews import find_preview, list_previews, list_uncleaned_nodes
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import find_latest
-from skep.api.types.environments import PreviewRemoval
+from skep.api.types.deploys.environments import PreviewRemoval
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.nodes import has_engine
-from skep.api.types.overview import Finding, FindingLevel
 from skep.process.times import MINUTE_NS
 
 _STUCK_NS: Final = 5 * MINUTE_NS

@@ -19,9 +19,9 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.assignments import Confinement
-from skep.api.types.cluster_images import ImageGrant
-from skep.api.types.promotion import PromotedImage, PromotionRequest
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.deploys.promotion import PromotedImage, PromotionRequest
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.api.types.tasks import Placement
 
 _MAX_TRIED_NODES: Final = 3

@@ -24,9 +24,9 @@ from manager.trust.core.checks import get_image
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FROM, Condition
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.promotion import ReleasedImage, RunningRelease
-from skep.api.types.stack_builds import MAX_LISTED_HOLDERS, is_built_from
-from skep.api.types.stacks import DeployState, WatchState
+from skep.api.types.deploys.promotion import ReleasedImage, RunningRelease
+from skep.api.types.deploys.stack_builds import MAX_LISTED_HOLDERS, is_built_from
+from skep.api.types.deploys.stacks import DeployState, WatchState
 from skep.api.types.tasks import Placement
 
 _BUILD_LABELS: Final = (BUILT_FROM.name, *BUILD_RECORD_KEYS)

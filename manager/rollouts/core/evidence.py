@@ -26,7 +26,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.task_groups import select_slots
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 

@@ -11,7 +11,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Revision
 from manager.state.queries.revisions import revisions_of
-from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
+from skep.api.types.deploys.rollouts import RolloutCheck, RolloutResult, RolloutSide
 from skep.process.times import to_api_time
 
 MAX_RESULTS: Final = 10

@@ -21,7 +21,7 @@ from manager.state.queries.rollouts import (
 from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict
 from skep.api.labels.tasks import has_same_tasks
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 
 
 class ReleaseFailing(Conflict):

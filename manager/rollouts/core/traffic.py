@@ -27,8 +27,8 @@ from skep.api.labels.table.rollout_requests import (
     ROLLOUT_STICKY,
     STICKY_COOKIE,
 )
-from skep.api.types.gateway import Split
-from skep.api.types.overlay import canary_side_id
+from skep.api.types.networking.gateway import Split
+from skep.api.types.networking.overlay import canary_side_id
 from skep.process.times import SECOND_NS
 
 _SEPARATOR: Final = "+"

@@ -16,7 +16,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import describe_for_user
 from manager.state.queries.task_groups import select_tasks
 from skep.api.reasons.updates import RolloutReason
-from skep.api.types.rollouts import RolloutProgress, RolloutWait
+from skep.api.types.deploys.rollouts import RolloutProgress, RolloutWait
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS

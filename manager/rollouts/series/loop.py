@@ -26,7 +26,7 @@ from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Rollout
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.connections import ConnectionCount, ConnectionCounts
+from skep.api.types.deploys.connections import ConnectionCount, ConnectionCounts
 from skep.process.clock import Clock
 
 MAX_FINISHED_SERIES: Final = 50

@@ -24,7 +24,7 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.labels.table.services import SCHEDULE, OverlapPolicy
-from skep.api.types.runs import JobRunState, JobRunStatus
+from skep.api.types.cluster.runs import JobRunState, JobRunStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 

@@ -20,10 +20,10 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.secrets import SECRET_VARIABLE
 from skep.api.labels.table.services import STATEFUL
+from skep.api.types.cluster.runs import ONE_OFF_LABEL, UNKNOWN_OUTCOME, OneOffRequest, RunTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
 from skep.api.types.objects import Driver
-from skep.api.types.runs import ONE_OFF_LABEL, UNKNOWN_OUTCOME, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 

@@ -25,8 +25,8 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.node_status import is_schedulable, is_up
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 

@@ -16,11 +16,11 @@ from skep.api.labels.publish_address import list_host_mode_subnets
 from skep.api.labels.tasks import get_min_wire_version
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL
 from skep.api.previews import PREVIEW_LABEL
-from skep.api.types.claims import list_claimable_volumes
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import Mount
+from skep.api.types.data.claims import list_claimable_volumes
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.nodes import Platform
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import Placement
 
 HostPort = tuple[str, int]

@@ -20,7 +20,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import find_scope
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from skep.api.types.nodes import NodeAvailability
 
 _WORKERS: Final = "node.role != manager"

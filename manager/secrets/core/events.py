@@ -9,7 +9,7 @@ from manager.state.core.command import Action
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 
 
 def to_version_event(event: StoreEvent) -> ObjectEvent | None:

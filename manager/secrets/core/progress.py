@@ -56,7 +56,7 @@ from manager.state.queries.secret_versions import (
     list_stored_versions,
 )
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.contents import RotationState, ServiceRotation
+from skep.api.types.deploys.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line

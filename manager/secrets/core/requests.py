@@ -14,8 +14,8 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import get_current_since_ns
 from manager.state.queries.targets import is_target
-from skep.api.types.contents import RotationErrors
-from skep.api.types.stacks import FailingService
+from skep.api.types.deploys.contents import RotationErrors
+from skep.api.types.deploys.stacks import FailingService
 
 
 def assess_requests(

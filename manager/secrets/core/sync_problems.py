@@ -18,8 +18,8 @@ from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.queries.secret_versions import get_original_name, is_older_version
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskSpec
 
 

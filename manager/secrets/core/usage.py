@@ -26,7 +26,7 @@ from manager.state.queries.secret_versions import T, get_original_name, is_older
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.table.http_options import MAINTENANCE_PAGE
-from skep.api.types.contents import VersionUse
+from skep.api.types.deploys.contents import VersionUse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -33,9 +33,9 @@ from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget
 from skep.api.templates.swarm_functions import build_payload_functions
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.vault.core.sources import expand_placeholders, validate_labels
 
 SECRET_LIMIT_BYTES = 500 * 1024

@@ -43,7 +43,7 @@ from manager.state.queries.secret_versions import (
     list_versions,
 )
 from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS, SEALED
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
 _REMOVED_VALUES_SCHEMA: Final = FIELDS[Secret]["removed_values"]

@@ -31,7 +31,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
 

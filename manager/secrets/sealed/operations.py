@@ -22,7 +22,7 @@ from skep.api.access.rights import AdminRequired
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.sealed_values import SealedValue, parse_sealed_value
 from skep.api.stack_patterns import check_stack_pattern, is_stack_pattern
-from skep.api.types.sealed_secrets import (
+from skep.api.types.deploys.sealed_secrets import (
     ResealRequest,
     SealingKeyStatus,
     SealRequest,

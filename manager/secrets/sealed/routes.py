@@ -16,7 +16,7 @@ from manager.secrets.sealed.operations import (
 )
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.sealed_secrets import (
+from skep.api.types.deploys.sealed_secrets import (
     ResealRequest,
     SealingKeyStatus,
     SealRequest,

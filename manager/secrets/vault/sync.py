@@ -34,7 +34,7 @@ from skep.api.behavior_changes.v0_4 import UNSTABLE_SECRETS
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.vault import VAULT_MODE
-from skep.api.types.contents import Cause, RotateResponse
+from skep.api.types.deploys.contents import Cause, RotateResponse
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import VaultSource, parse_source
 from skep.vault.core.values import UnusableValue

@@ -33,11 +33,11 @@ from skep.api.labels.table.backups import (
     BACKUP_SCHEDULE,
 )
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 _MAX_SLOTS: Final = 1000
 

@@ -26,7 +26,7 @@ from skep.api.labels.table.services import VOLUME_USE
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import DeclaredDatabase, find_database
-from skep.api.types.claims import VolumeUse
+from skep.api.types.data.claims import VolumeUse
 from skep.api.types.services import ServiceSpec
 
 # A script is one argument of a shell, which Linux limits to 128 KiB.

@@ -11,9 +11,9 @@ from manager.state.core.service_spec import with_defaults
 from skep.api.errors import NotFound
 from skep.api.field_changes import diff_values
 from skep.api.labels.tasks import has_same_task_labels
-from skep.api.types.revisions import RevisionDiff
+from skep.api.types.deploys.revisions import RevisionDiff
+from skep.api.types.deploys.stacks import FieldChange, StackChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange, StackChange
 
 SpecsByName = Mapping[str, ServiceSpec]
 

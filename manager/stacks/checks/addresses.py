@@ -18,7 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.queries.variables import read_content, read_variables
 from skep.api.labels.certificate import list_host_names
 from skep.api.labels.secret_variables import list_sources
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.networking.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.services import ServiceSpec
 
 _HostsByNetwork = dict[str, dict[str, str]]

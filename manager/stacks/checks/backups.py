@@ -24,7 +24,7 @@ from skep.api.labels.table.backups import (
 )
 from skep.api.labels.table.standby_copies import STANDBY_INTERVAL, STANDBY_TAKEOVER
 from skep.api.recipes.declared import find_database
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
 

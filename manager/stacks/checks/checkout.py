@@ -10,8 +10,8 @@ from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.history import is_behind, list_deployed_commits, list_known_commits
 from manager.stacks.core.origins import find_origin, is_same_folder, is_same_repository
 from manager.stacks.core.remarks import Remark
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import DIRTY_SUFFIX, CommitOrder
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import DIRTY_SUFFIX, CommitOrder
 from skep.process.printable import sanitize_line
 
 _SHORT_LENGTH: Final = 12

@@ -15,9 +15,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.databases import find_reported_image
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.deploys.stacks import StackChange, StackDeployRequest, TaskForecast
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackChange, StackDeployRequest, TaskForecast
 
 
 class Operation(Flag):

@@ -35,7 +35,7 @@ from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
 from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
 # An env file often serves the whole stack, so each database is judged by its own variables only.

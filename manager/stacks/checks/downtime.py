@@ -34,9 +34,9 @@ from manager.state.queries.replication import is_replication_group
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import TaskForecast
 from skep.api.types.services import UpdateState
-from skep.api.types.stacks import TaskForecast
 
 _START_FIRST_HINT: Final = "`order: start-first` under `deploy.{config}`"
 _SHARED_WRITE_CAVEAT: Final = "only if two tasks may write there at once (never for a database)"

@@ -16,9 +16,9 @@ from skep.api.databases import is_database
 from skep.api.labels.table.services import BUILT_FILES, VOLUME_FROM_IMAGE
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stack_builds import VolumeFiles, parse_built_files
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import VolumeFiles, parse_built_files
 
 # `COPY . .` often brings a developer's own uploads and logs, which the volume should hide.
 _DATA_FOLDER: Final = re.compile(r"/(?:uploads?|media(?:files)?|logs?)$")

@@ -16,9 +16,9 @@ from manager.state.queries.node_status import get_node_name
 from manager.trust.core.checks import get_image
 from skep.api.image_mounts import iter_mounted_images
 from skep.api.labels.table.services import BUILT_FROM, VOLUME_FROM_IMAGE
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.nodes import has_engine
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.printable import sanitize_line
 
 

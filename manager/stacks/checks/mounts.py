@@ -18,10 +18,10 @@ from skep.api.databases import is_database
 from skep.api.image_mounts import get_unpinned_source
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
-from skep.api.types.claims import VolumeUse, describe_data
 from skep.api.types.containers import Mount
+from skep.api.types.data.claims import VolumeUse, describe_data
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def list_spec_claims(tx: Transaction, spec: ServiceSpec) -> list[Claim]:

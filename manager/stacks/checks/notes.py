@@ -37,7 +37,7 @@ from skep.api.labels.table.services import MOVE_FLUSH, STOP_DELAY
 from skep.api.recipes.declared import DeclaredDatabase
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
 

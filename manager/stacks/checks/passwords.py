@@ -20,9 +20,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep
 from manager.state.queries.password_copies import PasswordCopy, PasswordSearch
 from skep.api.password_places import Account
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import DeployPhase
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployPhase
 
 
 def check_clients(comparison: Comparison) -> Iterator[Remark]:

@@ -33,8 +33,8 @@ from manager.state.queries.node_status import get_node_name
 from manager.state.queries.stacks import list_services
 from manager.state.queries.task_state import is_active
 from skep.api.labels.host_access import is_allowed_by, list_privileges
-from skep.api.types.claims import describe_outside_writer
-from skep.api.types.stacks import TaskForecast
+from skep.api.types.data.claims import describe_outside_writer
+from skep.api.types.deploys.stacks import TaskForecast
 from skep.process.printable import sanitize_line
 
 

@@ -17,7 +17,7 @@ from manager.state.queries.previews import find_environment
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.claims import describe_data
+from skep.api.types.data.claims import describe_data
 from skep.api.types.services import ServiceSpec
 
 

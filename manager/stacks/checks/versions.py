@@ -26,8 +26,8 @@ from skep.api.labels.table.databases import DATABASE
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import DeclaredDatabase, find_database
 from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH, MajorVersion, read_tag
-from skep.api.types.hazards import HazardKind
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
 _POSTGRES_HOME: Final = "/var/lib/postgresql"

@@ -28,8 +28,8 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_services
-from skep.api.types.claims import describe_data
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.data.claims import describe_data
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.tasks import TaskState
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import WriteConflict, Writer

@@ -11,7 +11,7 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.names import check_stack_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
 from skep.api.errors import InvalidArgument
-from skep.api.types.stacks import MAX_PROJECT_BYTES, StackProject, StackSpec
+from skep.api.types.deploys.stacks import MAX_PROJECT_BYTES, StackProject, StackSpec
 from skep.process.times import DAY_NS, SECOND_NS
 
 OBJECT_LIMIT: Final = 250

@@ -24,8 +24,7 @@ from manager.state.queries.stacks import list_services
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.services import BUILD_RECORD_KEYS, BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     UNKNOWN_SOURCE,
     BuildConsumer,
     BuildPlanRequest,
@@ -35,6 +34,7 @@ from skep.api.types.stack_builds import (
     PlannedBuild,
     format_built_from,
 )
+from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 from skep.api.types.tasks import Placement
 from skep.api.wire_version import supported_version
 

@@ -14,8 +14,8 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from skep.api.errors import SkepError, strip_rpc_prefix
-from skep.api.types.hazards import Hazard
-from skep.api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange
+from skep.api.types.deploys.hazards import Hazard
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, FieldChange, StackChange
 
 
 def describe_rejection(kind: str, name: str, error: SkepError) -> str:

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.state.objects.stack import DeployStep
 from skep.api.labels.table.services import CLEANS_DATA, SCHEDULE, Condition
+from skep.api.types.deploys.stacks import DeployPhase, StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployPhase, StackSpec
 from skep.api.types.tasks import RestartCondition, RestartPolicy
 
 

@@ -17,7 +17,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import list_services
 from skep.api.labels.guards import list_ports
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
 from skep.process.times import MINUTE_NS
 
 _GRACE_NS: Final = 2 * MINUTE_NS

@@ -21,7 +21,7 @@ from manager.state.queries.secret_versions import T, get_original_name, list_old
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
 from manager.upgrades.core.features import REVISION_NOTES
 from skep.api.errors import InvalidArgument
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     DIRTY_SUFFIX,
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,

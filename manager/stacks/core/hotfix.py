@@ -30,7 +30,7 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.queries.stacks import find_latest
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDeployRequest
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, StackDeployRequest
 from skep.api.types.tasks import TaskState
 
 

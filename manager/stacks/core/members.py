@@ -18,8 +18,8 @@ from manager.state.queries.secret_versions import is_older_version
 from manager.state.queries.stacks import list_services
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 Specs = Mapping[str, ServiceSpec]
 """The specs of a stack's services, by name."""

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.state.core.transaction import Transaction
 from manager.state.queries.stacks import find_latest
-from skep.api.types.stacks import ProjectOrigin
+from skep.api.types.deploys.stacks import ProjectOrigin
 
 _MAX_ENTRIES: Final = 16
 

@@ -11,8 +11,8 @@ from enum import Enum, auto
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.plan_notes import PlanNote
+from skep.api.types.deploys.hazards import Hazard, HazardKind
+from skep.api.types.deploys.plan_notes import PlanNote
 
 
 class RemarkLevel(Enum):

@@ -33,7 +33,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import assume_registered
 from manager.state.queries.rollouts import active_rollout
 from skep.api.errors import SkepError
-from skep.api.types.stacks import TaskForecast
+from skep.api.types.deploys.stacks import TaskForecast
 from skep.api.types.tasks import TaskState, TaskStatus
 
 _MIN_LIKELY_NODES: Final = 8

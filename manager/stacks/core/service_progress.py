@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.types.stacks import ServiceState
+from skep.api.types.deploys.stacks import ServiceState
 from skep.process.printable import sanitize_line
 
 

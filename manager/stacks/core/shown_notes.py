@@ -12,8 +12,8 @@ from manager.stacks.rules import read_rules
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.queries.stacks import find_latest, list_revisions
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.stacks import DeployState
 
 _MAX_STORED_NOTES: Final = 2000
 _DIGEST_LENGTH: Final = 10

@@ -18,7 +18,7 @@ from manager.state.queries.secret_versions import (
     get_current_since_ns,
     get_original_name,
 )
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 
 
 def with_deployed_secrets(

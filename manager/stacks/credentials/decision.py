@@ -11,7 +11,7 @@ from typing import Final
 
 from manager.stacks.core.remarks import Remark
 from manager.stacks.rules import StackRules
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
 
 
 class Evidence(Enum):

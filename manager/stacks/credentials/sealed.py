@@ -17,8 +17,8 @@ from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import is_older_version, list_versions
 from skep.api.errors import Conflict
 from skep.api.labels.table.secrets import SEALED, SealedForm
-from skep.api.types.hazards import HazardKind
-from skep.api.types.sealed_secrets import WHOLE_FILE
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.sealed_secrets import WHOLE_FILE
 from skep.api.types.secrets import SecretSpec
 
 

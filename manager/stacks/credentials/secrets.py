@@ -45,7 +45,7 @@ from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH
 from skep.api.labels.table.secrets import SEALED, SealedForm
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
 

@@ -25,9 +25,9 @@ from manager.stacks.credentials.decision import Decision, Evidence, decide
 from manager.stacks.rules import read_revision_rules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployState
 
 
 def record_choice(tx: Transaction, stack: str, restores_secrets: bool | None) -> list[str]:

@@ -21,9 +21,9 @@ from manager.state.queries.secret_versions import (
     get_original_name,
 )
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
-from skep.api.types.contents import Cause
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import DeployState, WatchState
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import DeployState, WatchState
 
 
 class UnprovenVersion(Struct, frozen=True):

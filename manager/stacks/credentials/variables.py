@@ -24,9 +24,9 @@ from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import list_revisions
 from skep.api.credential_values import list_credentials
 from skep.api.labels.secret_variables import parse_variables
-from skep.api.types.hazards import HazardKind
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployState
 
 
 def review_variables(changeset: Changeset, specs: list[ServiceSpec]) -> list[ServiceSpec]:

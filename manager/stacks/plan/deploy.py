@@ -39,8 +39,8 @@ from manager.upgrades.core.features import HOTFIXES
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import StackChange, StackDeployRequest, StackProject
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import StackChange, StackDeployRequest, StackProject
 
 _PLAN_ID_LENGTH: Final = 16
 _MAX_SUMMARY_NAMES: Final = 5

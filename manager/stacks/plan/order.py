@@ -32,7 +32,7 @@ from manager.state.objects.stack import DeployStep, StackSnapshot, WatchedServic
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import list_services
 from skep.api.labels.table.services import Condition
-from skep.api.types.stacks import DeployPhase, PlannedPhase, StackDeployRequest, StackSpec
+from skep.api.types.deploys.stacks import DeployPhase, PlannedPhase, StackDeployRequest, StackSpec
 from skep.api.types.tasks import RestartCondition
 
 _ObjectKey = tuple[str, str]

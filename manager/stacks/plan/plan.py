@@ -19,7 +19,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.types.stacks import PlannedPhase, StackChange, StackDeployRequest, StackSpec
+from skep.api.types.deploys.stacks import PlannedPhase, StackChange, StackDeployRequest, StackSpec
 
 
 class Plan(Struct, frozen=True, kw_only=True):

@@ -23,7 +23,7 @@ from manager.state.queries.node_status import may_get_traffic
 from manager.state.queries.stacks import list_revisions
 from manager.state.queries.targets import is_target
 from skep.api.labels.table.services import MAY_EXIT, Condition
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RestartCondition
 from skep.process.times import MINUTE_NS
 

@@ -28,7 +28,7 @@ from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.task_groups import select_tasks
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.stacks import DeployState, FailedTask, ServiceState
+from skep.api.types.deploys.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS

@@ -23,8 +23,8 @@ from skep.api.labels.guards import list_ports
 from skep.api.labels.table.services import READINESS, ReadinessMode
 from skep.api.readiness import describe_fault, is_web_server, list_client_ports, list_routed_ports
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.readiness import PortReport, PortState, ReadinessReport
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.readiness import PortReport, PortState, ReadinessReport
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.wire_version import supported_version
 from skep.process.times import MINUTE_NS, SECOND_NS
 

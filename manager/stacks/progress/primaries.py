@@ -18,8 +18,8 @@ from manager.state.queries.replication import (
 )
 from skep.api.labels.table.replication import REPLICATION_PRIMARY
 from skep.api.labels.tasks import has_same_tasks
-from skep.api.types.replication import MemberRole
-from skep.api.types.stacks import ServiceState
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.deploys.stacks import ServiceState
 
 
 def explain_missing_primary(view: View | Transaction, service: Service) -> str:

@@ -30,7 +30,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.queries.rollouts import active_rollout, awaits_dependency, describe, is_halted
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS

@@ -27,8 +27,8 @@ from manager.state.objects.stack import StackRevision
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import find_latest, list_services
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.overview import FindingLevel
-from skep.api.types.stacks import DeployState, FailingService, StackErrors
+from skep.api.types.deploys.stacks import DeployState, FailingService, StackErrors
+from skep.api.types.monitoring.overview import FindingLevel
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 

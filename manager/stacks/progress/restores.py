@@ -27,7 +27,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_up
 from skep.api.labels.backups import has_backup_settings
 from skep.api.labels.table.backups import BACKUP_LOAD
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 class AwaitedDump(Struct, frozen=True, kw_only=True):

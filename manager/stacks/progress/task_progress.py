@@ -44,7 +44,7 @@ from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
 from manager.state.queries.task_groups import select_tasks
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.stacks import DeployState, ServiceState
+from skep.api.types.deploys.stacks import DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS

@@ -33,7 +33,7 @@ from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.stacks import list_services
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
-from skep.api.types.stacks import WatchState
+from skep.api.types.deploys.stacks import WatchState
 from skep.api.types.tasks import TaskSpec
 from skep.process.times import MINUTE_NS
 

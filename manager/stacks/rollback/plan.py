@@ -38,8 +38,8 @@ from manager.stacks.write.apply import apply_snapshot
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import find_latest, list_services
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import (
     ROLLBACK_SUMMARY,
     DeployState,
     StackRollbackPlan,

@@ -25,8 +25,8 @@ from manager.state.queries.stacks import list_services
 from manager.state.refs import resolve_service
 from manager.trust.admission import ImageAdmission, TrustEnv
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.revisions import ServiceRollbackPlan
-from skep.api.types.stacks import StackChange
+from skep.api.types.deploys.revisions import ServiceRollbackPlan
+from skep.api.types.deploys.stacks import StackChange
 
 
 async def plan_service_rollback(env: TrustEnv, ref: str, number: int) -> ServiceRollbackPlan:

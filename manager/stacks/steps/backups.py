@@ -35,8 +35,8 @@ from manager.state.queries.stacks import find_latest
 from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployPhase, FailedTask, ServiceState
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployPhase, FailedTask, ServiceState
 
 
 def _plan_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:

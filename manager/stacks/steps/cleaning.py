@@ -22,7 +22,7 @@ from manager.state.objects.service import JobRun
 from manager.state.objects.stack import DeployCleaning, DeployStep, StackRevision, WatchedService
 from manager.state.queries.data_copies import find_cleaning
 from skep.api.labels.table.services import Condition
-from skep.api.types.stacks import ServiceState
+from skep.api.types.deploys.stacks import ServiceState
 
 
 def order_cleaning_steps(

@@ -21,8 +21,8 @@ from manager.state.objects.stack import DeployCopy, StackRevision
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_copies import list_unready_claims, map_awaited_copies
 from manager.state.queries.node_status import get_node_name
-from skep.api.types.stacks import FailedTask, ServiceState
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.deploys.stacks import FailedTask, ServiceState
 
 
 def _has_work(state: State, stack: str) -> bool:

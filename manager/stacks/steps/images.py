@@ -27,7 +27,7 @@ from manager.state.queries.stacks import find_latest
 from manager.trust.core.checks import get_image
 from skep.api.ids import new_object_id
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployPhase, ServiceState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployPhase, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS, to_api_time

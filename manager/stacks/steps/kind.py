@@ -10,7 +10,7 @@ from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.service_progress import ServiceProgress
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
-from skep.api.types.stacks import FailedTask
+from skep.api.types.deploys.stacks import FailedTask
 
 _Assess = Callable[[State, StackRevision, list[ServiceProgress], int], list[ServiceProgress]]
 

@@ -30,8 +30,8 @@ from manager.state.queries.releases import record_release
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.secret_versions import T, get_current_since_ns
 from manager.trust.core.checks import record_check
-from skep.api.types.assignments import Confinement
-from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState, StackDeployRequest
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, ServiceState, StackDeployRequest
 
 
 def _begin(tx: Transaction, revision: StackRevision) -> StackRevision:

@@ -12,7 +12,7 @@ from manager.stacks.progress.progress import assess_services
 from manager.stacks.steps import backups, cleaning, data, images, services, upgrades
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
-from skep.api.types.stacks import DeployState, FailedTask
+from skep.api.types.deploys.stacks import DeployState, FailedTask
 
 STEP_KINDS: Final = (
     services.STEP,  # first: the others show their progress in its services, or run its jobs

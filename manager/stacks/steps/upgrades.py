@@ -31,8 +31,8 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict
-from skep.api.types.stacks import FailedTask, ServiceState, StackSpec
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.deploys.stacks import FailedTask, ServiceState, StackSpec
 from skep.process.times import SECOND_NS
 
 

@@ -41,8 +41,8 @@ from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.table.secrets import SEALED
 from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
+from skep.api.types.deploys.stacks import StackDeployRequest
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:

@@ -54,8 +54,8 @@ from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.remarks import Remark
 from manager.state.queries.stacks import list_services
-from skep.api.types.claims import describe_data
-from skep.api.types.hazards import HazardKind
+from skep.api.types.data.claims import describe_data
+from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 

@@ -40,11 +40,11 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.api.labels.table.services import CLEANS_DATA
 from skep.api.labels.volume_use import get_volume_use, is_member_state
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.data.volume_operations import VolumeOperationPhase
+from skep.api.types.deploys.stacks import FieldChange, StackDeployRequest
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange, StackDeployRequest
-from skep.api.types.volume_operations import VolumeOperationPhase
 from skep.process.times import SECOND_NS, to_api_time
 
 

@@ -20,8 +20,8 @@ from manager.trust.core.checks import get_image
 from skep.api.ids import new_object_id
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.environments import StackEnvironment
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.deploys.environments import StackEnvironment
+from skep.api.types.deploys.stacks import StackDeployRequest
 
 _MAX_REPOSITORIES: Final = 200
 

@@ -17,8 +17,8 @@ from manager.upgrades.core.features import Feature, get_schema
 from skep.api.databases import is_database
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE
 from skep.api.types.containers import ImageOptions, Mount
+from skep.api.types.deploys.stacks import StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import Placement
 
 

@@ -33,9 +33,9 @@ from skep.api.ids import new_object_id
 from skep.api.labels.check import check_labels, normalize_labels
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.secrets import ROTATE, SEALED
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.deploys.stacks import FieldChange
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import FieldChange
 
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 

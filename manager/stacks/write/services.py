@@ -39,8 +39,8 @@ from skep.api.ids import new_object_id
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.services import SCHEDULE, Condition
+from skep.api.types.deploys.stacks import FieldChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange
 from skep.api.types.tasks import Placement
 
 

@@ -28,10 +28,10 @@ from manager.state.objects.stack import DeployStep, SavedContent, StackRevision
 from manager.state.objects.task import Task, TaskReload
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
-from skep.api.types.access import AccessScope, Quota
-from skep.api.types.stacks import StackDeployRequest, StackProject
+from skep.api.types.auth.access import AccessScope, Quota
+from skep.api.types.data.volume_steps import Snapshot
+from skep.api.types.deploys.stacks import StackDeployRequest, StackProject
 from skep.api.types.tasks import TaskStatus
-from skep.api.types.volume_steps import Snapshot
 from skep.api.wire_version import Additions, compute_min_version
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from skep.api.stack_patterns import find_entry, is_stack_pattern
-from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
+from skep.api.types.auth.access import AccessPolicy, Credential, CredentialKind, User
 
 ACCESS_SETTINGS_ID: Final = "access"
 

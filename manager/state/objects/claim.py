@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject, derive_id
 from manager.state.objects.restore import RestorePoint
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 
 
 def claim_id(service_name: str, slot: int) -> str:

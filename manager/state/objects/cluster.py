@@ -6,10 +6,10 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.distribution.trust import TrustPolicy
+from skep.api.types.networking.wireguard import WireGuardPhase
 from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import SwarmSpec
-from skep.api.types.trust import TrustPolicy
-from skep.api.types.wireguard import WireGuardPhase
 
 
 class RootRotation(Struct, frozen=True, kw_only=True):

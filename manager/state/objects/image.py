@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject, derive_id
 from skep.api.references import parse_normalized
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 
 
 def local_image_id(repository: str, digest: str, namespace: str) -> str:

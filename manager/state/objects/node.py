@@ -14,7 +14,7 @@ from manager.state.objects.preview import EndedPreview
 from manager.state.objects.task import TaskNetwork
 from skep.api.reasons.nodes import NodeReason, parse_node_message
 from skep.api.types.cluster_networks import HostNetworks
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 
 

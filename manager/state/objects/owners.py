@@ -13,7 +13,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.standby_copy import StandbyCopy
 from manager.state.objects.volume_operation import VolumeOperation
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 def get_owner(item: object) -> str:

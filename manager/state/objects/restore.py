@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 
 
 class DumpLoad(Struct, frozen=True, kw_only=True):

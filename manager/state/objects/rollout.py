@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from skep.api.reasons.updates import RolloutReason, parse_rollout_reason
-from skep.api.types.rollouts import RolloutResult
+from skep.api.types.deploys.rollouts import RolloutResult
 from skep.process.times import SECOND_NS
 
 DEFAULT_INTERVAL_NS = 30 * SECOND_NS

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from manager.state.objects.meta import StoredObject
-from skep.api.types.sealed_secrets import SealingKeyState
+from skep.api.types.deploys.sealed_secrets import SealingKeyState
 
 
 class SealingKey(StoredObject, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"

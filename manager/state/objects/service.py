@@ -6,8 +6,8 @@ from msgspec import Struct, field
 
 from manager.state.objects.group import GroupRecord
 from manager.state.objects.meta import StoredObject
-from skep.api.types.assignments import Confinement
-from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.cluster.autoscale import ScalingDecision
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.services import ServiceSpec, UpdateStatus
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import field
 
 from manager.state.objects.meta import StoredObject
-from skep.api.types.identity import SigningKeyState
+from skep.api.types.auth.identity import SigningKeyState
 
 
 class SigningKey(StoredObject, frozen=True, kw_only=True):

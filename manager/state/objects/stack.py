@@ -13,12 +13,11 @@ from manager.state.objects.meta import StoredObject
 from manager.state.objects.preview import Preview
 from manager.state.objects.restore import CopyOrigin, RestoredVolume
 from manager.state.objects.service import ImageCheck
-from skep.api.types.access import Entitlement
-from skep.api.types.assignments import Confinement
+from skep.api.types.auth.access import Entitlement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.cluster_networks import NetworkSpec
-from skep.api.types.environments import StackEnvironment
-from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import (
+from skep.api.types.deploys.environments import StackEnvironment
+from skep.api.types.deploys.stacks import (
     DeployPhase,
     DeployState,
     FailedTask,
@@ -28,6 +27,7 @@ from skep.api.types.stacks import (
     WatchState,
     parse_restored_number,
 )
+from skep.api.types.services import ServiceSpec
 
 
 class SavedService(Struct, frozen=True, gc=False):

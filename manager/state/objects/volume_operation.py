@@ -11,9 +11,9 @@ from manager.state.objects.major_upgrade import MajorUpgrade
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.restore import CopyOrigin, GroupRestore, Restore
 from manager.state.objects.trial import Trial
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_steps import VolumeDefinition
 from skep.api.types.nodes import DrainRequest
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.api.types.volume_steps import VolumeDefinition
 
 STALL_MINUTES: Final = 10
 UPGRADE: Final = "upgrade"

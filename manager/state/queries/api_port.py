@@ -9,7 +9,7 @@ from manager.state.core.query import View
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from skep.api.labels.table.api_port import TLS, TLS_DASHBOARD, TLS_NAMES, TLS_PORT, TLS_WORKERS
-from skep.api.types.api_port import ApiPortOrder, normalize_server_name
+from skep.api.types.auth.api_port import ApiPortOrder, normalize_server_name
 from skep.api.types.nodes import NodeRole
 
 LOOPBACK_NAMES: Final = ("localhost", "127.0.0.1", "::1")

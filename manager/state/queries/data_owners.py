@@ -16,7 +16,7 @@ from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import is_same_volume
 from manager.state.refs import get_cluster
 from skep.api.stack_patterns import StackMap
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import from_api_time
 
 

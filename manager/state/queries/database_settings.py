@@ -11,7 +11,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from skep.api.databases import declares_database
-from skep.api.types.database_settings import SettingsReport, SettingsState
+from skep.api.types.data.database_settings import SettingsReport, SettingsState
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 

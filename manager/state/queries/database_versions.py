@@ -13,7 +13,7 @@ from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.labels.table.databases import DATABASE
 from skep.api.recipes.recipe import RECIPES, Recipe
 from skep.api.recipes.versions import MajorVersion, find_version
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
 

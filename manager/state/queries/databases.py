@@ -14,7 +14,7 @@ from manager.state.queries.images import get_image
 from skep.api.behavior_changes.v0_6 import IMAGES_IN_RECIPES
 from skep.api.databases import declares_database
 from skep.api.recipes.declared import DeclaredDatabase, find_database
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import ServiceSpec
 
 _INVENTORIES_SCHEMA: Final = 6

@@ -43,8 +43,8 @@ from skep.api.password_places import (
 )
 from skep.api.recipes.declared import find_database
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 class _Login(NamedTuple):

@@ -7,7 +7,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.preview import Preview
 from manager.state.queries.stacks import find_latest
-from skep.api.types.environments import StackEnvironment
+from skep.api.types.deploys.environments import StackEnvironment
 
 
 def find_environment(state: View | Transaction, stack: str) -> StackEnvironment | None:

@@ -21,8 +21,8 @@ from manager.state.queries.secret_versions import (
 from manager.state.queries.stacks import has_stack_default, list_revisions
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS
 from skep.api.labels.tasks import has_same_tasks
-from skep.api.types.releases import StackRelease, build_release
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.releases import StackRelease, build_release
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 def record_release(tx: Transaction, number: int, written: Iterable[WatchedService]) -> None:

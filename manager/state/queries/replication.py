@@ -17,7 +17,7 @@ from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.replication import has_role_probe
 from skep.api.labels.secret_variables import VariableSource, find_source
 from skep.api.labels.table.databases import MEMBER_PROGRAM, MEMBER_SECRET
-from skep.api.types.replication import MemberRole, ReplicationStatus
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

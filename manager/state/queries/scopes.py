@@ -18,8 +18,8 @@ from skep.api.access.fields.references import may_reference
 from skep.api.access.image_namespaces import CLUSTER_NAMESPACE, get_namespace
 from skep.api.access.scopes import ScopeIndex, build_implied_scope
 from skep.api.stack_patterns import expand_entries
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.assignments import Confinement
+from skep.api.types.auth.access import AccessPolicy, AccessScope
+from skep.api.types.cluster.assignments import Confinement
 
 
 def get_access_policy(state: View | Transaction) -> AccessPolicy | None:

@@ -22,8 +22,8 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret, VersionRecord
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.secrets import VERSION_OF
-from skep.api.types.contents import Cause
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 VERSION_OF_LABEL: Final = VERSION_OF.name

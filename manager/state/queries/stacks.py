@@ -15,8 +15,8 @@ from manager.state.objects.stack import StackRevision
 from manager.state.queries.compatibility import get_level, is_change_disabled
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.errors import NotFound
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, StackDefaults
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults
 
 
 def list_services(view: View | Transaction, stack: str) -> list[Service]:

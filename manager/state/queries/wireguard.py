@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
-from skep.api.types.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard import WireGuardPhase
 
 
 def get_wireguard_phase(state: View | Transaction) -> WireGuardPhase:

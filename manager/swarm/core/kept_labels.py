@@ -10,7 +10,7 @@ from manager.state.objects.cluster import Cluster
 from skep.api.labels.row import Labels
 from skep.api.labels.table.api_port import TLS
 from skep.api.labels.table.wireguard import WIREGUARD
-from skep.api.types.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard import WireGuardPhase
 
 
 def keep_omitted_labels(labels: Labels, cluster: Cluster) -> dict[str, str]:

@@ -24,7 +24,7 @@ from manager.tasks.core.index_entry import (
     get_recency_key,
     get_service_inputs,
 )
-from skep.api.types.summaries import TaskSelection
+from skep.api.types.monitoring.summaries import TaskSelection
 
 
 class IndexedTasks:

@@ -14,7 +14,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down, is_up
 from manager.state.queries.task_state import counts_as_desired, counts_as_running
-from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.monitoring.cluster_stats import ResourceAmount
 from skep.api.types.tasks import TaskState
 
 _FAILED_STATES: Final = frozenset({TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED})

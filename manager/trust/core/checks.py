@@ -14,9 +14,9 @@ from manager.state.objects.service import ImageCheck, Service
 from manager.state.queries import images
 from manager.state.queries.revisions import MAX_REVISIONS
 from skep.api.references import InvalidReference, Reference, parse_normalized
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.services import ServiceSpec
-from skep.api.types.trust import TrustPolicy
 from skep.api.wire_version import supported_version
 from skep.signatures.core.rules import RuleMatch, find_rule
 

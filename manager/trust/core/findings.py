@@ -19,9 +19,9 @@ from manager.trust.core.checks import (
     get_policy,
     list_outdated_nodes,
 )
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.trust import TrustMode
+from skep.api.types.distribution.trust import TrustMode
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.signatures.core.rules import RuleMatch
 
 

@@ -39,9 +39,9 @@ from skep.api.labels.table.vault import VAULT
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.labels.volume_use import map_volume_labels
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults
 from skep.api.types.swarm import SwarmSpec
 from skep.vault.core.sources import uses_newer_settings
 

@@ -18,10 +18,10 @@ from manager.wireguard.core.progress import (
 )
 from manager.wireguard.core.reports import UNREACHABLE_GRACE_S, Member, Observed, list_members
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
-from skep.api.types.node_health import HealthReport
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.wireguard import WireGuardPhase as Phase
+from skep.api.types.monitoring.node_health import HealthReport
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 
 _MAX_FINDINGS: Final = 10
 _COMMAND: Final = "skep wireguard status"

@@ -14,9 +14,13 @@ from manager.state.objects.node import Node, NodeWireGuard
 from manager.state.queries.node_status import has_left
 from manager.state.refs import get_cluster
 from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.networking.wireguard import (
+    WIREGUARD_BLOCK,
+    WIREGUARD_NODE_SUBNET,
+    WireGuardPeer,
+)
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from skep.api.types.nodes import NodeDescription, has_engine
-from skep.api.types.wireguard import WIREGUARD_BLOCK, WIREGUARD_NODE_SUBNET, WireGuardPeer
-from skep.api.types.wireguard import WireGuardPhase as Phase
 from skep.api.wire_version import supported_version
 
 _KEY_BYTES: Final = 32

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from skep.api.types.wireguard import WireGuardPeer, WireGuardPhase
-from skep.api.types.wireguard_sync import WireGuardUpdate
+from skep.api.types.networking.wireguard import WireGuardPeer, WireGuardPhase
+from skep.api.types.networking.wireguard_sync import WireGuardUpdate
 
 _MAX_REMOVED_PEERS: Final = 1000
 _MAX_CACHED_UPDATES: Final = 16

@@ -17,7 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.state.objects.cluster import ClusterWireGuard
-from skep.api.types.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard import WireGuardPhase
 
 _PHASES: Final = tuple(WireGuardPhase)
 

@@ -11,7 +11,7 @@ from manager.state.objects.cluster import Cluster
 from manager.state.queries.node_release import has_engine_0_4
 from manager.wireguard.core.reports import Member, Observed
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
-from skep.api.types.wireguard import WireGuardPhase as Phase
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from skep.process.printable import sanitize_line
 
 _MAX_SENTENCES: Final = 10

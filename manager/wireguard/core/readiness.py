@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from manager.wireguard.core.progress import Members
 from manager.wireguard.core.reports import Member, Observed
-from skep.api.types.wireguard import WireGuardPhase as Phase
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 
 
 def iter_readiness_changes(

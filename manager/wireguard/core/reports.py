@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from manager.state.core.query import View
 from manager.state.objects.node import Node, NodeWireGuard
 from manager.state.queries.node_status import may_get_traffic
-from skep.api.types.wireguard import WireGuardPhase
-from skep.api.types.wireguard_sync import WireGuardReport
+from skep.api.types.networking.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard_sync import WireGuardReport
 from skep.process.printable import sanitize_line
 
 UNREACHABLE_GRACE_S: Final = 10.0

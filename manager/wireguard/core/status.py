@@ -10,7 +10,7 @@ from manager.wireguard.core.members import build_peer
 from manager.wireguard.core.progress import Members, explain_rotation, explain_switch, is_encrypted
 from manager.wireguard.core.reports import Member, Observed, list_members
 from skep.api.labels.table.wireguard import WIREGUARD, WIREGUARD_PORT
-from skep.api.types.wireguard_status import WireGuardNodeStatus, WireGuardStatus
+from skep.api.types.networking.wireguard_status import WireGuardNodeStatus, WireGuardStatus
 from skep.process.times import to_api_time
 
 

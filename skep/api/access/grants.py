@@ -11,7 +11,7 @@ from skep.api.access.principal import STACK_SCOPE_PREFIX
 from skep.api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from skep.api.access.roles import ADMIN, ALL, BUILT_IN_ROLES, expand_role
 from skep.api.access.scopes import ScopeIndex, build_implied_scope
-from skep.api.types.access import AccessPolicy, Entitlement, Grant
+from skep.api.types.auth.access import AccessPolicy, Entitlement, Grant
 
 NO_POLICY: Final = AccessPolicy()
 """Stands in for the policy of a cluster that has none."""

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from skep.api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from skep.api.errors import Unauthenticated
-from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
+from skep.api.types.auth.access import AccessPolicy, Credential, CredentialKind, User
 
 UNIX_PREFIX: Final = "unix:"
 CERTIFICATE_PREFIX: Final = "cert:"

@@ -7,7 +7,7 @@ from skep.api.access.rights import MissingRight, Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
 from skep.api.stack_patterns import is_stack_pattern
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 def choose_owner(rights: Rights, kind: Resource, name: str, labelled_stack: str) -> str:

@@ -11,7 +11,7 @@ from skep.api.access.rights import Requirement
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import host_access, limited_socket
 from skep.api.labels.table.privileges import SOCKET_ROLE
-from skep.api.types.access import Entitlement, Grant
+from skep.api.types.auth.access import Entitlement, Grant
 
 
 def list_label_requirements(labels: Mapping[str, str]) -> list[Requirement]:

@@ -11,7 +11,7 @@ from skep.api.labels.table.notifications import ALERT_NOTIFY, NOTIFY
 from skep.api.labels.table.rollout_checks import ROLLOUT_WEBHOOK
 
 if TYPE_CHECKING:
-    from skep.api.types.stacks import FieldChange
+    from skep.api.types.deploys.stacks import FieldChange
 
 HIDDEN: Final = "(hidden)"
 

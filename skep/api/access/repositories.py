@@ -6,7 +6,7 @@ from typing import Final
 
 from skep.api.errors import InvalidArgument
 from skep.api.references import InvalidReference, Reference, parse_normalized
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 _ANY_PATH: Final = "/*"
 

@@ -42,7 +42,7 @@ OBJECT_KINDS: Final = {
     "skep.api.types.images.ImageInspect": ObjectKind("image", "ImageInspect"),
     "skep.api.types.images.ImageSummary": ObjectKind("image", "ImageInspect", "Id"),
     "skep.api.types.networks.Network": ObjectKind("network", "NetworkInspect", "Id"),
-    "skep.api.types.overview.Finding": ObjectKind(
+    "skep.api.types.monitoring.overview.Finding": ObjectKind(
         "service", "ServiceInspect", "ServiceID", is_optional=True
     ),
     "skep.api.types.secrets.Secret": ObjectKind("secret", "SecretInspect", "ID"),
@@ -58,7 +58,7 @@ PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration
 
 # fmt: off
 FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] = {
-    "skep.api.types.access": {
+    "skep.api.types.auth.access": {
         "Quota": classify("Memory"),
         "AccessScope": classify("Name Stacks Nodes Hosts Ports VaultPaths HostPaths Images Networks Secrets Configs Volumes ID InheritedStacks"),
         "RoleRule": classify("Verbs Kinds"),
@@ -69,29 +69,29 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "WhoAmI": classify("User Groups Method Rights"),
         "AccessDecision": classify(Reason=MESSAGE),
     },
-    "skep.api.types.api_port": {
+    "skep.api.types.auth.api_port": {
         "NodeApiPort": classify("ID Hostname Names", Message=ADMIN),
         "ApiPortStatus": classify("Names ManagerCA WorkerCA Fingerprint", Warnings=ADMIN),
     },
-    "skep.api.types.audit": {
+    "skep.api.types.auth.audit": {
         "AuditRecord": classify(
             "ID Time User Credential CredentialID From Node Operation Verb Kind Object ObjectID Stack ScopeID Details Result",
             Error=MESSAGE,
         ),
         "AuditPage": classify(Warnings=MESSAGE),
     },
-    "skep.api.types.autoscale": {
+    "skep.api.types.cluster.autoscale": {
         "MetricStatus": classify(Note=MESSAGE, Error=MESSAGE),
         "ScalingDecision": classify("Time", Reason=MESSAGE),
         "AutoscalerStatus": classify("ID Service", Message=MESSAGE, Problem=MESSAGE),
     },
-    "skep.api.types.backups": {
+    "skep.api.types.data.backups": {
         "ResetResponse": classify("Volumes"),
     },
-    "skep.api.types.claims": {
+    "skep.api.types.data.claims": {
         "ClaimStatus": classify("Name Service NodeID Hostname Volumes GroupVolumes", Reason=MESSAGE),
     },
-    "skep.api.types.cluster_events": {
+    "skep.api.types.monitoring.cluster_events": {
         "ClusterEvent": classify("Type ID Node NodeID Service ServiceID Stack Cursor", Action=EVENT_ACTION, Attributes=EVENT_ATTRIBUTES),
     },
     "skep.api.types.cluster_networks": {
@@ -105,7 +105,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "NetworkAttachment": classify("Addresses"),
         "HostNetworks": classify(subnets=ADMIN, routes=ADMIN, bridges=ADMIN),
     },
-    "skep.api.types.cluster_stats": {
+    "skep.api.types.monitoring.cluster_stats": {
         "UsageHistory": classify("Start"),
         "ObjectStats": classify("ID Name", Reason=MESSAGE),
         "ServiceStats": classify("Stack", TrafficReason=MESSAGE),
@@ -113,7 +113,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "TaskStats": classify("Service ServiceID Stack Node NodeID"),
         "StatsPage": classify("Items CollectedSince"),
     },
-    "skep.api.types.cluster_status": {
+    "skep.api.types.monitoring.cluster_status": {
         "ManagerReport": classify("NodeID Hostname Address Version", AutoUnlockError=MESSAGE, Error=MESSAGE),
         "ClusterStatus": classify("ClusterID NodeID LeaderID"),
     },
@@ -191,7 +191,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ContainerTopResponse": classify("Titles", Processes=PROCESSES),
         "FilesystemChange": classify(Path=LOGS),
     },
-    "skep.api.types.contents": {
+    "skep.api.types.deploys.contents": {
         "RotateResponse": classify("ID Services Jobs AlreadyRefusing ChangedSecrets", Warnings=MESSAGE),
         "RevokedVersion": classify("Name"),
         "RevokeResponse": classify("Variables", Warnings=MESSAGE),
@@ -210,15 +210,15 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ProcessConfig": classify("user", entrypoint=REVEAL, arguments=REVEAL),
         "ExecInspectResponse": classify("ID ContainerID DetachKeys"),
     },
-    "skep.api.types.gateway": {
+    "skep.api.types.networking.gateway": {
         "RouteStatus": classify("Service Host Path Certificate ExpiresAt RedirectTo Guards", CertificateError=MESSAGE),
         "WildcardStatus": classify("Name ExpiresAt"),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
-    "skep.api.types.hazards": {
+    "skep.api.types.deploys.hazards": {
         "Hazard": classify("Kind Object Name", Message=MESSAGE, Remedy=MESSAGE),
     },
-    "skep.api.types.image_cleanup": {
+    "skep.api.types.distribution.image_cleanup": {
         "ClusterImage": classify("Name Repository Tags Namespace Digest Source Nodes UserNodes Services Rollbacks"),
         "NodeFailure": classify("Node", Error=MESSAGE),
         "NodePruneReport": classify("Node", Error=MESSAGE),
@@ -249,19 +249,19 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ImageHistoryItem": classify("Id Tags", Comment=REVEAL, CreatedBy=REVEAL),
         "ImageDeleteItem": classify("Untagged Deleted"),
     },
-    "skep.api.types.logins": {
+    "skep.api.types.auth.logins": {
         "TokenResponse": classify("ID Token User", Warnings=MESSAGE),
         "CredentialStatus": classify("ID User Description ParentID"),
         "AccessChangeResponse": classify(Warnings=MESSAGE),
     },
-    "skep.api.types.logs": {
+    "skep.api.types.monitoring.logs": {
         "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE, Warning=MESSAGE),
     },
-    "skep.api.types.kept_logs": {
+    "skep.api.types.monitoring.kept_logs": {
         "KeptLog": classify("TaskID ServiceID Service Stack Node StartedAt FinishedAt RemovedAt"),
         "LastLines": classify(Lines=LOGS),
     },
-    "skep.api.types.drain_plans": {
+    "skep.api.types.cluster.drain_plans": {
         "DrainCopy": classify("Image From"),
         "DrainMove": classify("ID Name From To Action", Reason=MESSAGE),
     },
@@ -304,17 +304,17 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "Driver": classify("Name", Options=CREDENTIALS),
         "IDResponse": classify("ID"),
     },
-    "skep.api.types.overview": {
+    "skep.api.types.monitoring.overview": {
         "GroupStatus": classify("Service"),
         "GroupMemberStatus": classify("Name Node"),
         "StatusAdvice": classify("Reason Names Command IsProblem", Message=MESSAGE),
         "Finding": classify("Reason Kind Name Command Since After TaskID ServiceID Stack NodeID", Message=MESSAGE, Output=LOGS),
         "StatusCheck": classify("Name"),
     },
-    "skep.api.types.plan_notes": {
+    "skep.api.types.deploys.plan_notes": {
         "PlanNote": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
     },
-    "skep.api.types.providers": {
+    "skep.api.types.auth.providers": {
         "JobRule": classify("User Claims"),
         "Provider": classify("Name Issuer CA Lifetime ClientID PublicClientSecret Scopes RedirectURI NameClaim GroupsClaim Audience"),
     },
@@ -325,7 +325,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "NamedGenericResource": classify("Kind Value"),
         "DiscreteGenericResource": classify("Kind"),
     },
-    "skep.api.types.restores": {
+    "skep.api.types.data.restores": {
         "SnapshotSelection": classify("Stack Volume Scope Repository IDs"),
         "SnapshotStatus": classify("ID Time Volume Stack Scope Repository Cluster SetVolumes"),
         "SnapshotList": classify(Failures=MESSAGE),
@@ -333,12 +333,12 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "RestorePlan": classify("Stack Node OtherNodes Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
         "RecoveryPlan": classify("Nodes Undecided", Warnings=MESSAGE, Problems=MESSAGE),
     },
-    "skep.api.types.revisions": {
+    "skep.api.types.deploys.revisions": {
         "ServiceRevision": classify("CreatedAt Author"),
         "ServiceRollbackPlan": classify(Warnings=MESSAGE),
     },
-    "skep.api.types.releases": {"StackRelease": classify("Commit Message")},
-    "skep.api.types.rollouts": {
+    "skep.api.types.deploys.releases": {"StackRelease": classify("Commit Message")},
+    "skep.api.types.deploys.rollouts": {
         "RolloutProgress": classify("WaitsFor", Message=MESSAGE),
         "RolloutSide": classify("Side"),
         "RolloutCheck": classify("Name State Values", Message=MESSAGE),
@@ -346,10 +346,10 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "RolloutStatus": classify("StateID Service Strategy State Since", Message=MESSAGE, NotificationError=MESSAGE),
         "RolloutSeries": classify("Unit"),
     },
-    "skep.api.types.runs": {
+    "skep.api.types.cluster.runs": {
         "RunTask": classify("ID Name Node ContainerID", Err=MESSAGE),
     },
-    "skep.api.types.sealed_secrets": {
+    "skep.api.types.deploys.sealed_secrets": {
         "SealResponse": classify("Values", Warnings=MESSAGE),
         "SealingKeyStatus": classify("ID CreatedAt"),
     },
@@ -358,7 +358,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "FileTarget": classify("Name UID GID"),
         "SecretReference": classify("SecretID SecretName"),
     },
-    "skep.api.types.service_volumes": {
+    "skep.api.types.data.service_volumes": {
         "ServiceVolume": classify("Name Target Placement Home Nodes"),
     },
     "skep.api.types.services": {
@@ -368,16 +368,16 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceCreateResponse": classify("ID", Warnings=MESSAGE),
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
-    "skep.api.types.promotion": {
+    "skep.api.types.deploys.promotion": {
         "PromotedImage": classify("Service Image NodeID"),
         "ReleasedImage": classify("Image Labels NodeIDs"),
         "RunningRelease": classify("Stack ClusterID Images Commits Problems"),
     },
-    "skep.api.types.stack_builds": {
+    "skep.api.types.deploys.stack_builds": {
         "DeployedBuild": classify("Digest Label Records"),
         "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed Settings"),
     },
-    "skep.api.types.stacks": {
+    "skep.api.types.deploys.stacks": {
         "FailingService": classify("Name", Message=MESSAGE),
         "StackSettings": classify("DeployedCommit LatestCommit"),
         "ProjectOrigin": classify("Commits Remotes Folders"),
@@ -396,18 +396,18 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, Settings=MESSAGE, Notes=MESSAGE, HealthOutput=OMITTED_LOGS),
         "StackStatus": classify("Name"),
     },
-    "skep.api.types.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
-    "skep.api.types.database_settings": {"SettingsReport": classify("Names")},
-    "skep.api.types.image_settings": {
+    "skep.api.types.deploys.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
+    "skep.api.types.data.database_settings": {"SettingsReport": classify("Names")},
+    "skep.api.types.distribution.image_settings": {
         "ImageSettings": classify("Entrypoint Cmd Volumes User ExposedPorts Architecture Base", Env=VARIABLES),
     },
-    "skep.api.types.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
+    "skep.api.types.deploys.readiness": {"PortReport": classify("Address"), "TcpListener": classify("address")},
     "skep.api.types.stats": {
         "BlkioStatEntry": classify("op"),
         "MemoryStats": classify("stats"),
         "ContainerStatsResponse": classify("id name os_type read networks preread"),
     },
-    "skep.api.types.summaries": {
+    "skep.api.types.monitoring.summaries": {
         "SummaryPage": classify("Items"),
         "StackSummary": classify("Name"),
         "JobSummary": classify("Schedule State LastRunAt NextRunAt"),
@@ -461,11 +461,11 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "VolumeAttachment": classify("ID Source Target"),
         "Task": classify("Name ServiceID NodeID", Labels=CREDENTIALS),
     },
-    "skep.api.types.traffic": {
+    "skep.api.types.monitoring.traffic": {
         "TrafficHistory": classify("Start"),
         "GatewayLogEntry": classify("Time Node Service ServiceID Task TaskID Reason", Client=LOGS, Method=LOGS, Host=LOGS, Path=LOGS, Warning=MESSAGE, Error=MESSAGE),
     },
-    "skep.api.types.trust": {
+    "skep.api.types.distribution.trust": {
         "TrustRule": classify("Repositories Signers"),
         "TrustPolicyResponse": classify(Warnings=MESSAGE),
         "ImageVerdict": classify("Image Repository Rule Signers Digest SignedBy Identity", Problem=MESSAGE),
@@ -475,13 +475,13 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "NotationSigner": classify("Certificates Identities RevocationLists"),
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
-    "skep.api.types.volume_operations": {
+    "skep.api.types.data.volume_operations": {
         "VolumeOperationStatus": classify("ID Drains Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
-    "skep.api.types.node_volumes": {
+    "skep.api.types.data.node_volumes": {
         "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf Writer PreviewID"),
     },
-    "skep.api.types.volume_listing": {
+    "skep.api.types.data.volume_listing": {
         "ListedCopy": classify("Name Node NodeID KeptAt PartOf"),
         "ListedMember": classify("Name Home Volumes"),
         "ListedStandby": classify("Node Time Problem"),
@@ -495,7 +495,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "VolumeListResponse": classify(Warnings=MESSAGE),
         "VolumesPruneResponse": classify("VolumesDeleted"),
     },
-    "skep.api.types.wireguard_status": {
+    "skep.api.types.networking.wireguard_status": {
         "WireGuardNodeStatus": classify("NodeID Name Address PublicKey KeyCreatedAt Endpoints Implementation RelayedPeers UnreachablePeers", Error=MESSAGE),
         "WireGuardStatus": classify(WaitingFor=MESSAGE),
         "WireGuardSupport": classify(Problem=MESSAGE),

@@ -17,7 +17,7 @@ from skep.api.access.roles import ALL, KINDS, VERBS
 from skep.api.access.table import OPERATIONS
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import InvalidArgument, PermissionDenied
-from skep.api.types.access import AccessDecision, Entitlement, Grant, WhoAmI
+from skep.api.types.auth.access import AccessDecision, Entitlement, Grant, WhoAmI
 
 _SHARED_KINDS = ("node", "cluster", "system")
 """No stack owns objects of these kinds, so a right in any scope suffices."""

@@ -12,7 +12,7 @@ from skep.api.access.roles import ADMIN, ALL, Right
 from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessScope, Entitlement, Grant, get_scope_name
+from skep.api.types.auth.access import AccessScope, Entitlement, Grant, get_scope_name
 
 
 class Permissions(Struct, frozen=True):

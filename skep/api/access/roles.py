@@ -6,7 +6,7 @@ from itertools import product
 from typing import Final, get_args
 
 from skep.api.access.operation import Action, Resource
-from skep.api.types.access import AccessRole, RoleRule
+from skep.api.types.auth.access import AccessRole, RoleRule
 
 Right = tuple[str, str]
 """A verb and a kind of object."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from skep.api.stack_patterns import MAX_STACK_NAME_LENGTH, StackMap
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 _END_OF_PREFIX: Final = re.compile(r"[-_./]|\Z")
 

@@ -54,8 +54,8 @@ from skep.api.audit.writer import RecordWriter
 from skep.api.errors import SkepError, Unauthenticated, Unavailable
 from skep.api.http.query import Arguments
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
+from skep.api.types.auth.access import AccessPolicy, AccessScope
+from skep.api.types.auth.audit import MAX_RECORDS, AuditPage, AuditRecord
 
 log = structlog.get_logger(__name__)
 

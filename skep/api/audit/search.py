@@ -16,7 +16,7 @@ from skep.api.audit.core.record import format_time
 from skep.api.audit.files import Series, iter_lines_backwards
 from skep.api.errors import InvalidArgument
 from skep.api.http.query import Arguments
-from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
+from skep.api.types.auth.audit import MAX_RECORDS, AuditPage, AuditRecord
 from skep.process.times import SECOND_NS, from_api_time
 
 _DEFAULT_LIMIT: Final = 100

@@ -12,7 +12,7 @@ import msgspec
 import structlog
 
 from skep.api.audit.files import Series, SeriesWriter
-from skep.api.types.audit import AuditRecord
+from skep.api.types.auth.audit import AuditRecord
 from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)

@@ -49,9 +49,9 @@ from skep.api.mount_targets import clean_target
 from skep.api.raft_timing import clamp_ticks
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.containers import Mount
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.times import SECOND_NS
 
 _CLUSTER: Final = "the cluster"

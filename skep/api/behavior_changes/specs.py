@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def get_container(spec: ServiceSpec) -> ContainerSpec:

@@ -29,11 +29,11 @@ from skep.api.labels.table.backups import (
 )
 from skep.api.labels.table.services import STATEFUL
 from skep.api.labels.volume_use import get_volume_use
-from skep.api.types.claims import SINGLE_LABEL, VolumeUse
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.claims import SINGLE_LABEL, VolumeUse
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import (
     WriteAccess,

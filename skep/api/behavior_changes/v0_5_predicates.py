@@ -29,8 +29,8 @@ from skep.api.labels.table.services import (
 )
 from skep.api.readiness import list_client_ports, list_routed_ports
 from skep.api.types.cluster_networks import PublishMode
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.writers import iter_writable_mounts
 
 

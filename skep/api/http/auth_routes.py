@@ -13,7 +13,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
 from skep.api.http.query import parse_query
 from skep.api.http.routing import Router
-from skep.api.types.access import AccessDecision, WhoAmI
+from skep.api.types.auth.access import AccessDecision, WhoAmI
 
 router = Router()
 

@@ -23,7 +23,7 @@ from skep.api.labels.table.http import (
     HTTP_TARGET_PORT,
     HTTP_TRUSTED_PROXIES,
 )
-from skep.api.types.gateway import HostRule, TaskProtocol
+from skep.api.types.networking.gateway import HostRule, TaskProtocol
 
 
 class HttpSettings(Struct, frozen=True, kw_only=True):

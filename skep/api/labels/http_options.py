@@ -19,8 +19,8 @@ from skep.api.labels.table.http_options import (
     parse_header_name,
 )
 from skep.api.labels.value_types import unquote
-from skep.api.types.gateway import MAX_CERTIFICATE_NAMES, HostRule
-from skep.api.types.http_options import MAX_RESPONSE_HEADER_BYTES
+from skep.api.types.networking.gateway import MAX_CERTIFICATE_NAMES, HostRule
+from skep.api.types.networking.http_options import MAX_RESPONSE_HEADER_BYTES
 
 _BYTES_PER_HEADER: Final = 8
 _HEADERS_WITH_QUOTES: Final = ("clear-site-data", "etag")

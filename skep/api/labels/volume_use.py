@@ -8,8 +8,8 @@ from skep.api.labels.replication import has_role_probe
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.replication import REPLICATION_PRIMARY
 from skep.api.labels.table.services import VOLUME_FROM_IMAGE, VOLUME_USE
-from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
+from skep.api.types.data.claims import VolumeUse
 from skep.api.types.services import ServiceSpec
 
 

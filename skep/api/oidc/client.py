@@ -27,7 +27,7 @@ from skep.api.outbound.blocking import NoResponse, send
 from skep.api.outbound.core.senders import describe_foreign, is_foreign
 from skep.api.outbound.timeouts import LOGIN_TIMEOUT_S
 from skep.api.outbound.tls import NoCaCertificate, create_client_context
-from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.api.types.auth.providers import LoginProvider, ProviderMetadata
 from skep.process.printable import sanitize_line
 
 T = TypeVar("T")

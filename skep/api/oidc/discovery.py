@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from skep.api.errors import Unavailable
-from skep.api.types.providers import ProviderMetadata
+from skep.api.types.auth.providers import ProviderMetadata
 from skep.process.printable import sanitize_line
 
 MAX_TOKEN_BYTES: Final = 64 << 10

@@ -31,7 +31,7 @@ from skep.api.recipes import inventory
 from skep.api.recipes.recipe import RECIPES, WARNING_PREFIX, Recipe
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.tasks import TaskSpec
 
 IMAGE_OPTIONS_LABEL: Final = "internal.skep.image-options"

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.recipes.recipe import Recipe
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 
 _NUMBER: Final = r"([0-9]{1,4}(?:\.[0-9]{1,4})*)(?![0-9])"
 _IN_VARIABLE: Final = re.compile(rf"(?:[0-9]:)?{_NUMBER}")  # a package's version may have an epoch

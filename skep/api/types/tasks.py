@@ -8,8 +8,10 @@ from msgspec import Struct, field
 
 from skep.api.types.cluster_networks import NetworkAttachment, NetworkAttachmentConfig, PortConfig
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.database_settings import SettingsReport
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.data.database_settings import SettingsReport
+from skep.api.types.data.replication import ReplicationStatus
+from skep.api.types.deploys.readiness import ReadinessReport
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import (
     ClusterObject,
@@ -19,8 +21,6 @@ from skep.api.types.objects import (
     always_null,
     empty_labels,
 )
-from skep.api.types.readiness import ReadinessReport
-from skep.api.types.replication import ReplicationStatus
 from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.process.times import ZERO_TIME
 

@@ -6,9 +6,9 @@ from typing import Final
 
 from skep.api.access.identity import UNIX_PREFIX
 from skep.api.errors import Conflict
-from skep.api.types.access import AccessChange, AccessPolicy, Grant, WhoAmI
-from skep.api.types.api_port import ApiPortState, ApiPortStatus
-from skep.api.types.logins import TokenResponse, TokenSpec, UserSpec, UserStatus
+from skep.api.types.auth.access import AccessChange, AccessPolicy, Grant, WhoAmI
+from skep.api.types.auth.api_port import ApiPortState, ApiPortStatus
+from skep.api.types.auth.logins import TokenResponse, TokenSpec, UserSpec, UserStatus
 from skep.client.connection.api_client import ApiClient
 from skep.client.output.terminal import print_lines, print_warnings
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from skep.api.errors import SkepError
 from skep.api.labels.table.api_port import TLS, TLS_NAMES
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.api_port import STATUS_PATH, ApiPortState, ApiPortStatus, NodeApiPort
+from skep.api.types.auth.api_port import STATUS_PATH, ApiPortState, ApiPortStatus, NodeApiPort
 from skep.api.types.nodes import Node
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.waiting import is_transient

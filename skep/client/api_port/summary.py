@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from skep.api.types.api_port import DEFAULT_API_PORT, ApiPortState, ApiPortStatus, NodeApiPort
+from skep.api.types.auth.api_port import DEFAULT_API_PORT, ApiPortState, ApiPortStatus, NodeApiPort
 from skep.client.core.endpoint import Endpoint
 from skep.client.output.tables import format_table
 

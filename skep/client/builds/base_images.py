@@ -7,7 +7,7 @@ from typing import Final
 
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
-from skep.api.types.image_cleanup import ClusterImageList
+from skep.api.types.distribution.image_cleanup import ClusterImageList
 from skep.client.connection.api_client import ApiClient
 
 _TIMEOUT_S: Final = 10.0

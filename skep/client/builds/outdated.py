@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from skep.api.errors import SkepError
 from skep.api.labels.table.services import BUILT_FILES, BUILT_ON, BUILT_WITH
+from skep.api.types.deploys.stack_builds import PlannedBuild
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import PlannedBuild
 from skep.client.builds.plan import (
     BuildGroup,
     PendingBuild,

@@ -14,9 +14,7 @@ from msgspec.structs import replace
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.services import BUILT_DATABASE, BUILT_FILES, BUILT_FROM, BUILT_WITH
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.nodes import Platform
-from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     PROMOTED_PREFIX,
     UNKNOWN_SOURCE,
     BuildConsumer,
@@ -29,7 +27,9 @@ from skep.api.types.stack_builds import (
     format_built_files,
     format_built_from,
 )
-from skep.api.types.stacks import StackBuild
+from skep.api.types.deploys.stacks import StackBuild
+from skep.api.types.nodes import Platform
+from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement
 from skep.client.builds.core.outline import Program
 from skep.client.builds.source import BuildSource

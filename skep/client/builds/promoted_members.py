@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from skep.api.labels.table.services import BUILT_DATABASE, BUILT_ON
 from skep.api.references import parse_normalized
-from skep.api.types.promotion import PromotedImage, RunningRelease
+from skep.api.types.deploys.promotion import PromotedImage, RunningRelease
+from skep.api.types.deploys.stack_builds import DeployedBuild
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import DeployedBuild
 from skep.client.builds.core.outline import to_image_source
 from skep.client.builds.core.promotion import pin_member_base
 from skep.client.builds.order import order_builds

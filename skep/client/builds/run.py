@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.api.errors import SkepError
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     MAIN_CONTEXT,
     BuildFailed,
     BuildSucceeded,

@@ -13,7 +13,7 @@ from typing import Final
 from skep.api.errors import InvalidArgument
 from skep.api.patterns.path_patterns import PathPatterns
 from skep.api.patterns.wildcards import BadPattern, Regex, has_wildcards, translate_to_regex
-from skep.api.types.stack_builds import MAX_CONTEXT_FILES, ContextEntry, LocalContext
+from skep.api.types.deploys.stack_builds import MAX_CONTEXT_FILES, ContextEntry, LocalContext
 from skep.client.builds.hash_cache import HashCache
 from skep.client.compose.core.builds import BuildDefinition
 

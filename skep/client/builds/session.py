@@ -11,8 +11,7 @@ from typing import Final
 import msgspec
 
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
-from skep.api.types.registry import AuthConfig
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     BUILD_PATH,
     HEARTBEAT_INTERVAL_S,
     LENGTH_BYTES,
@@ -32,6 +31,7 @@ from skep.api.types.stack_builds import (
     StepState,
     pack_message,
 )
+from skep.api.types.registry import AuthConfig
 from skep.client.connection.api_client import ApiClient
 from skep.client.connection.stream import DaemonStream
 

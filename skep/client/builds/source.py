@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from skep.api.errors import InvalidArgument
 from skep.api.patterns.dockerignore import IGNORE_FILE, parse_dockerignore
 from skep.api.patterns.path_patterns import PathPatterns
-from skep.api.types.stack_builds import MAIN_CONTEXT, LocalContext
+from skep.api.types.deploys.stack_builds import MAIN_CONTEXT, LocalContext
 from skep.client.builds.core.used_paths import list_named_paths, list_used_paths
 from skep.client.builds.scan import ContextScanner
 from skep.client.compose.core.build_schema import is_url

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from skep.api.errors import SkepError, Unavailable
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
-from skep.api.types.cluster_events import BOOKMARK, ClusterEvent
-from skep.api.types.cluster_status import ClusterStatus
-from skep.api.types.diagnostics import (
+from skep.api.types.monitoring.cluster_events import BOOKMARK, ClusterEvent
+from skep.api.types.monitoring.cluster_status import ClusterStatus
+from skep.api.types.monitoring.diagnostics import (
     CLUSTER_DIAGNOSTICS_PATH,
     CLUSTER_DIAGNOSTICS_TIMEOUT_S,
     MAX_PART_BYTES,
@@ -26,9 +26,9 @@ from skep.api.types.diagnostics import (
     NodeDiagnostics,
     NodeDiagnosticsResult,
 )
+from skep.api.types.monitoring.overview import MANAGER_SILENT, Overview
 from skep.api.types.networks import Network
 from skep.api.types.nodes import Node
-from skep.api.types.overview import MANAGER_SILENT, Overview
 from skep.api.types.services import Service
 from skep.api.types.swarm import ClusterInfo, LocalNodeState
 from skep.api.types.system import SystemInfo, SystemVersion

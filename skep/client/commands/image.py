@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from skep.api.errors import Unavailable
 from skep.api.ids import short_id
 from skep.api.labels.value_types import parse_duration
-from skep.api.types.image_cleanup import (
+from skep.api.types.distribution.image_cleanup import (
     ClusterImage,
     ClusterImageList,
     NodeFailure,

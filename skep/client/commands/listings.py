@@ -10,9 +10,9 @@ from functools import partial
 from msgspec import Struct, field
 
 from skep.api.errors import NotFound
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.nodes import Node, TLSInfo
 from skep.api.types.services import Service
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import Task
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect

@@ -20,11 +20,11 @@ import msgspec
 from skep.api.behavior_changes.v0_4 import COMPOSE_RULES, COMPOSE_SERVICES
 from skep.api.behavior_changes.v0_5 import PRIVATE_BUILD_FILES
 from skep.api.behavior_changes.v0_6 import PRIVATE_SHORT_NAMES
-from skep.api.types.environments import StackEnvironment
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.sealed_secrets import SealedSecret
-from skep.api.types.stacks import StackProject, StackSettings, StackSpec
+from skep.api.types.deploys.environments import StackEnvironment
+from skep.api.types.deploys.hazards import Hazard, HazardKind
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.sealed_secrets import SealedSecret
+from skep.api.types.deploys.stacks import StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.builds import (
     ServiceBuild,

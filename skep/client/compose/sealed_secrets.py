@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from skep.api.sealed_values import has_sealed_value
-from skep.api.types.sealed_secrets import SealedSecret
+from skep.api.types.deploys.sealed_secrets import SealedSecret
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import ComposeError, Report
 from skep.client.compose.core.sealed_files import parse_sealed_file

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.types.stacks import StackSpec
+from skep.api.types.deploys.stacks import StackSpec
 from skep.client.compose.core.env_secrets import SecretCommand
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.files import MAX_FILE_BYTES

@@ -16,7 +16,7 @@ from skep.api.compatibility import (
     get_newest_level,
 )
 from skep.api.errors import SkepError
-from skep.api.types.overview import Finding, NodeDiagnosis
+from skep.api.types.monitoring.overview import Finding, NodeDiagnosis
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.connection.api_client import ApiClient, ErrorResponse
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import Conflict, InvalidArgument, SkepError, Unauthenticated, Unavailable
 from skep.api.outbound.tls import create_client_context
-from skep.api.types.api_port import CA_PATH
+from skep.api.types.auth.api_port import CA_PATH
 from skep.client.connection.stream import DaemonStream
 from skep.client.core.endpoint import Endpoint, TlsFiles
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Final
 
-from skep.api.types.stacks import FieldChange
+from skep.api.types.deploys.stacks import FieldChange
 
 _CONTAINER: Final = "TaskTemplate.ContainerSpec."
 _KEYS: Final = {

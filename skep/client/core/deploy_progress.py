@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.types.rollouts import RolloutProgress, RolloutWait
-from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
+from skep.api.types.deploys.rollouts import RolloutProgress, RolloutWait
+from skep.api.types.deploys.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
 from skep.process.printable import sanitize_line
 
 READY, ROLLED_BACK, REMOVED = "ready", "rolled back", "removed"

@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.path_remedies import REASON_BY_FAULT
-from skep.api.types.overview import Finding, FindingLevel, Overview
+from skep.api.types.monitoring.overview import Finding, FindingLevel, Overview
 from skep.api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29

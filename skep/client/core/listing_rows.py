@@ -15,8 +15,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.ids import short_id
 from skep.api.references import parse_normalized
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.data.replication import ReplicationStatus
 from skep.api.types.nodes import Node, TLSInfo
-from skep.api.types.replication import ReplicationStatus
 from skep.api.types.services import Service, ServiceStatus
 from skep.api.types.tasks import Task, TaskSpec, TaskState
 from skep.process.times import SECOND_NS, from_api_time

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from skep.api.types.logs import StackLogLine
+from skep.api.types.monitoring.logs import StackLogLine
 
 
 def skip_surplus(

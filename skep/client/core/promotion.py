@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from skep.api.errors import Conflict
-from skep.api.types.rollouts import RolloutStatus
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.rollouts import RolloutStatus
+from skep.api.types.deploys.stacks import StackStatus
 
 _PROMOTABLE_STATES = ("paused", "holding")
 

@@ -22,8 +22,8 @@ from skep.api.behavior_changes.v0_5 import (
 from skep.api.errors import SkepError
 from skep.api.labels.table.services import BUILT_DATABASE
 from skep.api.references import parse_normalized
+from skep.api.types.deploys.stacks import StackDefaults, StackDeployRequest, StackPlan, StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackPlan, StackSpec
 from skep.client.builds.core.outline import Program
 from skep.client.builds.order import order_builds
 from skep.client.builds.outdated import compute_inputs, select_outdated

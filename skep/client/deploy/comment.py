@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from skep.api.errors import SkepError
 from skep.api.labels.http import http_settings
 from skep.api.private_texts import hide_changes, hide_quotes, list_fields, list_private_texts
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     DeployState,
     StackChange,
     StackDeployRequest,

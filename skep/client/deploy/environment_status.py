@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from skep.api.errors import SkepError
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.output.terminal import print_warning
 from skep.client.times import format_time

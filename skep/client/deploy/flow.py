@@ -11,9 +11,8 @@ from skep.api.behavior_changes.v0_5 import UNCHANGED_OUTAGES
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.table.http import HTTP_CERTIFICATE
-from skep.api.types.gateway import GatewayStatus
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import (
     DeployState,
     StackDeployRequest,
     StackDeployResponse,
@@ -22,6 +21,7 @@ from skep.api.types.stacks import (
     StackSpec,
     StackStatus,
 )
+from skep.api.types.networking.gateway import GatewayStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import require_flag_support, require_level_support
 from skep.client.deploy.comment import CommentDraft

@@ -13,8 +13,8 @@ from skep.api.behavior_changes.v0_5 import FAILING_REQUESTS
 from skep.api.behavior_changes.v0_6 import JUDGED_ROLLBACKS
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
-from skep.api.types.releases import build_release
-from skep.api.types.stacks import (
+from skep.api.types.deploys.releases import build_release
+from skep.api.types.deploys.stacks import (
     DeployState,
     ServiceState,
     StackErrors,

@@ -13,7 +13,7 @@ from skep.api.access.redaction import HIDDEN
 from skep.api.behavior_changes.v0_6 import COMPOSE_KEYS_IN_PLANS
 from skep.api.labels.table.services import BUILT_FILES, BUILT_FROM, BUILT_WITH
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     IMAGE_LABEL,
     DeployState,
     FailedTask,

@@ -11,8 +11,8 @@ from msgspec import Struct
 from skep.api.effective_config import describe_image
 from skep.api.errors import SkepError
 from skep.api.types.containers import ContainerConfig
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.stacks import StackSpec
+from skep.api.types.deploys.stacks import StackSpec
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.deploy.images import get_image
 

@@ -14,9 +14,9 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.reasons.errors import ErrorReason
 from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.deploys.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
 from skep.api.types.nodes import Platform
 from skep.api.types.services import Service, ServiceSpec
-from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.output.terminal import print_warnings

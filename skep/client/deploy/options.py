@@ -10,7 +10,7 @@ from msgspec import Struct
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from skep.api.types.stacks import StackDefaults
+    from skep.api.types.deploys.stacks import StackDefaults
     from skep.client.compose.files import Files
     from skep.client.core.endpoint import Endpoint
     from skep.client.core.environments import Environment

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
-from skep.api.types.promotion import PromotedImage, PromotionRequest, RunningRelease
+from skep.api.types.deploys.promotion import PromotedImage, PromotionRequest, RunningRelease
+from skep.api.types.deploys.stack_builds import BuildSettings
+from skep.api.types.deploys.stacks import StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import BuildSettings
-from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import Placement
 from skep.client.builds.core.promotion import ImageChoice, PromotionRefused, choose_commit
 from skep.client.builds.plan import BuildGroup, fetch_build_plans, get_reference, group_services

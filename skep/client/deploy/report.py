@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import SkepError
 from skep.api.private_texts import hide_changes
-from skep.api.types.hazards import format_accept_flags, list_unaccepted
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import format_accept_flags, list_unaccepted
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.stacks import (
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,

@@ -20,7 +20,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.registry import find_label
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     StackDefaults,
     StackDeployRequest,
     StackProject,

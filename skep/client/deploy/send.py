@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason, parse_error_message
-from skep.api.types.hazards import Hazard, describe_stop, list_unaccepted
-from skep.api.types.stacks import (
+from skep.api.types.deploys.hazards import Hazard, describe_stop, list_unaccepted
+from skep.api.types.deploys.stacks import (
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from skep.api.behavior_changes.v0_4 import SECOND_ROLLBACK
 from skep.api.behavior_changes.v0_5 import BLOCKING_HAZARDS, HURRIED_ROLLBACKS
 from skep.api.errors import Conflict
-from skep.api.types.contents import RotationState, RotationStatus, VersionUse
-from skep.api.types.rollouts import RolloutStatus
-from skep.api.types.stacks import DeployState, StackHistoryEntry, StackStatus
+from skep.api.types.deploys.contents import RotationState, RotationStatus, VersionUse
+from skep.api.types.deploys.rollouts import RolloutStatus
+from skep.api.types.deploys.stacks import DeployState, StackHistoryEntry, StackStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.deploy.flow import roll_back_stack

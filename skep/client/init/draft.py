@@ -17,8 +17,8 @@ from skep.api.errors import SkepError
 from skep.api.mount_targets import is_system_path
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
-from skep.api.types.stack_builds import BuildSettings
-from skep.api.types.stacks import StackProject
+from skep.api.types.deploys.stack_builds import BuildSettings
+from skep.api.types.deploys.stacks import StackProject
 from skep.client.builds.core.outline import Program, read_outline
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.namespace import Namespace

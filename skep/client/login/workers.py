@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.api.errors import Conflict, SkepError
-from skep.api.types.api_port import (
+from skep.api.types.auth.api_port import (
     DEFAULT_API_PORT,
     STATUS_PATH,
     ApiPortState,

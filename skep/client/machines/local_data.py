@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.types.containers import ContainerSummary
-from skep.api.types.image_cleanup import StoredImage, StoredName
+from skep.api.types.distribution.image_cleanup import StoredImage, StoredName
 from skep.api.types.images import ImageSummary
 from skep.api.types.volumes import Volume
 from skep.client.connection.objects import fetch_if_allowed

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.labels.table.cluster import SSH_DESTINATION
-from skep.api.types.machines import JOINING_LABEL
+from skep.api.types.cluster.machines import JOINING_LABEL
 from skep.api.types.nodes import Node
 from skep.api.types.swarm import SwarmInfo
 from skep.client.connection.api_client import ApiClient, api_path

@@ -8,14 +8,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.labels.table.http import HTTP_HOST
-from skep.api.types.claims import ClaimStatus
-from skep.api.types.drain_plans import DrainPlan
-from skep.api.types.image_cleanup import ClusterImage, ClusterImageList
+from skep.api.types.cluster.drain_plans import DrainPlan
+from skep.api.types.data.claims import ClaimStatus
+from skep.api.types.data.volume_listing import CopyPruneRequest, PrunedCopy
+from skep.api.types.data.volume_operations import MoveRequest, VolumeOperationStatus
+from skep.api.types.distribution.image_cleanup import ClusterImage, ClusterImageList
 from skep.api.types.nodes import Node
 from skep.api.types.services import Service
 from skep.api.types.swarm import Swarm
-from skep.api.types.volume_listing import CopyPruneRequest, PrunedCopy
-from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.machines.core.local_data import select_moved_copies, select_spare_images
 from skep.client.machines.core.removal_state import ClusterState, Target

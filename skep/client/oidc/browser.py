@@ -24,7 +24,7 @@ from skep.api.oidc.client import (
     redeem_code,
 )
 from skep.api.oidc.discovery import ProviderUnavailable, is_loopback_redirect
-from skep.api.types.providers import ProviderMetadata
+from skep.api.types.auth.providers import ProviderMetadata
 from skep.client.output.terminal import print_error
 
 _TIMEOUT_S: Final = 600

@@ -24,8 +24,8 @@ from skep.api.oidc.client import (
     begin_authorization,
 )
 from skep.api.oidc.discovery import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
-from skep.api.types.logins import CertificateRequest, IdTokenLoginRequest
-from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.api.types.auth.logins import CertificateRequest, IdTokenLoginRequest
+from skep.api.types.auth.providers import LoginProvider, ProviderMetadata
 from skep.client.oidc.browser import has_browser, run_browser_flow
 from skep.client.output.terminal import print_error
 from skep.process.printable import sanitize_line

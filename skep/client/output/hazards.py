@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.client.output.terminal import colored, print_error
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from skep.api.progress import human_size
-from skep.api.types.overview import (
+from skep.api.types.monitoring.overview import (
     Finding,
     GroupMemberStatus,
     MemberState,
@@ -15,7 +15,7 @@ from skep.api.types.overview import (
     StatusCheck,
     StatusCheckState,
 )
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.client.output.hints import format_command
 from skep.client.output.terminal import Color, colored
 from skep.process.printable import escape_control_characters

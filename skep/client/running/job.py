@@ -6,7 +6,7 @@ import threading
 import time
 
 from skep.api.errors import Conflict, SkepError
-from skep.api.types.runs import JobRunResponse, JobRunState, JobRunStatus, RunTask
+from skep.api.types.cluster.runs import JobRunResponse, JobRunState, JobRunStatus, RunTask
 from skep.api.types.tasks import TaskState
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.output.terminal import print_error, print_warning

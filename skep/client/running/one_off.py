@@ -11,7 +11,7 @@ from http import HTTPStatus
 import msgspec
 
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.runs import LEASE_S, UNKNOWN_OUTCOME, OneOffRequest, RunTask
+from skep.api.types.cluster.runs import LEASE_S, UNKNOWN_OUTCOME, OneOffRequest, RunTask
 from skep.api.types.tasks import TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.stream import DaemonStream

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from skep.api.errors import SkepError
 from skep.api.reasons.tasks import TaskReason, parse_task_error
-from skep.api.types.runs import RunTask
+from skep.api.types.cluster.runs import RunTask
 from skep.api.types.tasks import TaskState
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_error

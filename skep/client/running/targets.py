@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import Conflict, NotFound
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 from skep.api.types.swarm import SwarmInfo
 from skep.api.types.tasks import Task, TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path

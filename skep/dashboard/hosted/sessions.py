@@ -13,8 +13,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.types.access import WhoAmI
-from skep.api.types.logins import AccessChangeResponse, SessionRequest, TokenResponse
+from skep.api.types.auth.access import WhoAmI
+from skep.api.types.auth.logins import AccessChangeResponse, SessionRequest, TokenResponse
 from skep.dashboard.core.guards import RequestHeaders
 from skep.dashboard.core.responses import (
     DashboardResponse,

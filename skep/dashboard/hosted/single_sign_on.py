@@ -20,8 +20,8 @@ from skep.api.errors import NotFound, SkepError, Unauthenticated
 from skep.api.http.authentication import limit_failures
 from skep.api.oidc.client import ProviderClient, build_authorization_url, redeem_code
 from skep.api.oidc.discovery import ProviderUnavailable, derive_session_nonce
-from skep.api.types.logins import IdTokenSessionRequest
-from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.api.types.auth.logins import IdTokenSessionRequest
+from skep.api.types.auth.providers import LoginProvider, ProviderMetadata
 from skep.dashboard.core.sessions import SessionCreateRequest, decode_login
 from skep.dashboard.hosted.local_api import LocalApi
 from skep.process.printable import sanitize_line

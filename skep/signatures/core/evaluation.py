@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from msgspec import Struct, field
 
-from skep.api.types.trust import Signer, SigstoreInstance
+from skep.api.types.distribution.trust import Signer, SigstoreInstance
 from skep.process.times import SECOND_NS
 from skep.signatures.core.cosign import parse_cosign_signature
 from skep.signatures.core.errors import SignatureRejected, make_printable

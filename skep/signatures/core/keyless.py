@@ -17,7 +17,7 @@ from msgspec import Struct, field
 
 from skep.api.errors import InvalidArgument
 from skep.api.name_patterns import compile_re2
-from skep.api.types.trust import KeylessSigner, SigstoreInstance
+from skep.api.types.distribution.trust import KeylessSigner, SigstoreInstance
 from skep.signatures.core.cosign import CosignSignature
 from skep.signatures.core.decoding import decode_certificate, decode_json, find_extension
 from skep.signatures.core.errors import SignatureRejected

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
 from skep.api.references import DEFAULT_DOMAIN, InvalidReference, is_domain, parse_normalized
-from skep.api.types.trust import TrustPolicy, TrustRule
+from skep.api.types.distribution.trust import TrustPolicy, TrustRule
 from skep.signatures.core.rules import CATCH_ALL, SUBDOMAIN_PREFIX, normalize_repository
 from skep.signatures.core.signers import validate_signer
 

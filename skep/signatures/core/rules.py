@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from skep.api.errors import Forbidden
 from skep.api.references import DEFAULT_DOMAIN, Reference
-from skep.api.types.trust import Signer, TrustMode, TrustPolicy
+from skep.api.types.distribution.trust import Signer, TrustMode, TrustPolicy
 
 CATCH_ALL: Final = "*"
 SUBDOMAIN_PREFIX: Final = "*."

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
 from skep.api.name_patterns import compile_re2
-from skep.api.types.trust import (
+from skep.api.types.distribution.trust import (
     CosignSigner,
     KeylessSigner,
     NotationSigner,

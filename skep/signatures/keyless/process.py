@@ -19,7 +19,7 @@ import msgspec
 import structlog
 
 from skep.api.errors import Unsupported
-from skep.api.types.trust import SigstoreInstance
+from skep.api.types.distribution.trust import SigstoreInstance
 from skep.process.clock import Clock
 from skep.process.commands import kill_child, start_child
 from skep.signatures.core.errors import VerificationUnavailable

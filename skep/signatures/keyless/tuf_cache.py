@@ -24,7 +24,7 @@ from tuf.ngclient.updater import Updater
 from skep.api.outbound.requests_session import create_session, describe_root_cause
 from skep.api.outbound.timeouts import TUF_TIMEOUT_S
 from skep.api.outbound.tls import create_client_context
-from skep.api.types.trust import SigstoreInstance
+from skep.api.types.distribution.trust import SigstoreInstance
 from skep.signatures.core.errors import VerificationUnavailable
 
 _TARGET = "trusted_root.json"

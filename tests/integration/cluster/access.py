@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.client.docker_config import get_context_dirs
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host

@@ -19,7 +19,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import ClassVar
 
-from skep.api.types.wireguard import DEFAULT_WIREGUARD_PORT
+from skep.api.types.networking.wireguard import DEFAULT_WIREGUARD_PORT
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.lan import Lan, run

@@ -19,7 +19,7 @@ from urllib.parse import quote
 import pytest
 
 from skep.api.access.table import OPERATIONS, find_operation
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.access import (
     TLS_PORT,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant, Quota
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant, Quota
 from tests.integration.cluster.access import UserClient, apply_policy, log_in
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import wait_for_tasks

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from skep.api.plugins.discovery import PluginDirectories
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import UserClient, apply_policy, log_in, request_over_tls
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster

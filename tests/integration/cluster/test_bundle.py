@@ -10,7 +10,7 @@ import tarfile
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import SKEP, UserClient, add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.markers import MARKER, create_marked_objects

@@ -7,8 +7,8 @@ import subprocess
 import msgspec
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.cluster_backups import RepositoryRestoreRequest, RestoreEvent
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.data.cluster_backups import RepositoryRestoreRequest, RestoreEvent
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.images import SLEEP, get_image, list_layers, load

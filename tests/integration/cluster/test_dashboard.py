@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster import access
 from tests.integration.cluster.browser_tab import (
     AXE,

@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.auth.access import AccessPolicy, Grant
 from tests.integration.cluster import access
 from tests.integration.cluster.browser_tab import button, card, open_tab, rows
 from tests.integration.cluster.gateway import host_netns

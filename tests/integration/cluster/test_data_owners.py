@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, call_as_root, log_in
 from tests.manual import shell
 from tests.manual.pages import example

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, log_in
 from tests.integration.cluster.gateway import (
     Connection,

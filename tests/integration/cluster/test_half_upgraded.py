@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from skep.api.formats import CLUSTER_SCHEMA
-from skep.api.types.overview import Overview
+from skep.api.types.monitoring.overview import Overview
 from tests.integration.cluster.gateway import (
     Connection,
     container_netns,

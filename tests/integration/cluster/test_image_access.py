@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Entitlement, Grant
 from tests.integration.cluster.access import UserClient, apply_policy, call_as_root, log_in
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.markers import (

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.cluster_images import get_retention_tag
+from skep.api.types.distribution.cluster_images import get_retention_tag
 from tests.integration.cluster.images import (
     SLEEP,
     get_image,

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, call_as_root, log_in
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon

@@ -17,7 +17,7 @@ import pytest
 
 from skep.api.access.failures import BURST
 from skep.api.access.principal import SYSTEM, encode_principal
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from skep.pki.certificates import new_csr
 from skep.pki.keys import new_key
 from tests.fakes.web_certificates import make_certificate

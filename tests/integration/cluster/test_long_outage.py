@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.auth.access import AccessPolicy, Grant
 from tests.integration.application.machines import Machine
 from tests.integration.cluster.access import (
     add_tls_ports,

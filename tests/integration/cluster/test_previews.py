@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import apply_policy, log_in
 from tests.integration.cluster.projects import list_volumes
 from tests.integration.cluster.swarm import wait_for_node_state

@@ -15,7 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import SkepError
-from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.auth.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.host import Host

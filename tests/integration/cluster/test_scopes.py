@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import SKEP, UserClient, apply_policy, log_in
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import running_tasks, wait_for_tasks

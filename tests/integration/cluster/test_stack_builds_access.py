@@ -9,8 +9,13 @@ import subprocess
 import pytest
 
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.stack_builds import BuildSettings, BuildStart, ContextEntry, LocalContext
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.deploys.stack_builds import (
+    BuildSettings,
+    BuildStart,
+    ContextEntry,
+    LocalContext,
+)
 from skep.client.builds.session import BuildSession
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.access import apply_policy, log_in

@@ -14,7 +14,7 @@ import pytest
 from skep.api.behavior_changes.v0_3 import ROLLOUT_STATES
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.formats import CLUSTER_SCHEMA
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.types.volume_steps import STEP_PATH
+from skep.api.types.data.volume_steps import STEP_PATH
 from skep.client.connection.api_client import ErrorResponse, connect_socket
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import descendants, is_alive, read_cmdline

@@ -10,7 +10,7 @@ import msgspec
 from engine import wiring
 from engine.settings import LiveSettings, Settings
 from skep.api.errors import SkepError
-from skep.api.types.wireguard import WireGuardConfig
+from skep.api.types.networking.wireguard import WireGuardConfig
 from skep.process.logs import configure_logging
 
 

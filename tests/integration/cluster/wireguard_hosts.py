@@ -13,7 +13,7 @@ from itertools import permutations
 from pathlib import Path
 from typing import Any
 
-from skep.api.types.wireguard import WIREGUARD_NODE_SUBNET
+from skep.api.types.networking.wireguard import WIREGUARD_NODE_SUBNET
 from tests.integration.cluster.cleartext import MARKER
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import read_cmdline

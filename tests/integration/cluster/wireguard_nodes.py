@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeer
 from tests.integration.cluster.cleartext import MARKER
 from tests.integration.cluster.internet import Internet, Nat, Provider, Site
 from tests.integration.cluster.lan import read_cmdline, run

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 import yaml
 
-from skep.api.types.stacks import StackSpec
+from skep.api.types.deploys.stacks import StackSpec
 from skep.client.compose.load import load_stack
 from tests.integration.compose.corpus import (
     SHELL,

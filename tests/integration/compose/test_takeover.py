@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from skep.api.types.stacks import StackPlan
+from skep.api.types.deploys.stacks import StackPlan
 from skep.client.main import main
 from tests.integration.compose.corpus import (
     SHELL,

@@ -12,7 +12,7 @@ from engine.keeper.wiring import HostKeeper
 from engine.networks.core.link_names import mac_from_ipv4
 from engine.overlay.core.overlay import default_mtu
 from engine.overlay.encryption import set_keys
-from skep.api.types.overlay import OverlayKey
+from skep.api.types.networking.overlay import OverlayKey
 from tests.integration.node.overlay_harness import OverlayNode, exchange_members
 
 _UDP = 17

@@ -27,8 +27,8 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay, set_members, set_services
 from engine.settings import Settings
 from skep.api.addresses import first_address
+from skep.api.types.networking.overlay import Member, OverlayService
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
-from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.overlay import overlay_network
 from tests.fakes.records import FakeRecords
 from tests.integration.cluster.lan import Lan, run

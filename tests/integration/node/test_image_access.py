@@ -34,7 +34,7 @@ from engine.images.store import ImageStore
 from engine.images.tag import tag
 from engine.usages import sum_layer_sizes
 from skep.api.errors import InvalidArgument, NoSuchImage, NotFound, PermissionDenied, SkepError
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Entitlement, Grant
 from skep.api.types.registry import AuthConfig
 from skep.registry.core.manifest import OciPlatform
 from tests.fakes.access import build_rights

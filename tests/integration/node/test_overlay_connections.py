@@ -11,8 +11,8 @@ from engine.overlay.connections import CountingState, count_connections, stop_co
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.connections import ConnectionCount
-from skep.api.types.overlay import OverlayService
+from skep.api.types.deploys.connections import ConnectionCount
+from skep.api.types.networking.overlay import OverlayService
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,

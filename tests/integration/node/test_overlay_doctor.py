@@ -8,7 +8,7 @@ from itertools import count
 from engine.networks.core.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import set_services
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_flows import pair
 from tests.integration.node.overlay_harness import (

@@ -18,7 +18,7 @@ from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_flows import (
     PORT,

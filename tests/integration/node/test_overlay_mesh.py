@@ -24,7 +24,7 @@ from engine.overlay.ingress import (
     set_published_services,
 )
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
     NET,

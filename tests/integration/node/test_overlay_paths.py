@@ -19,8 +19,8 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.update import apply_update
 from engine.paths.report import list_broken_paths, list_silent_nodes, probe_paths
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.node_health import BrokenPath, PathFault
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.overlay_flows import (

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from engine.overlay.networks import set_targets
-from skep.api.types.overlay import OverlayService, TargetsChange
+from skep.api.types.networking.overlay import OverlayService, TargetsChange
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.overlay_harness import (
     NET,

@@ -12,7 +12,7 @@ import pytest
 from engine.overlay.flows import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from engine.overlay.ingress import set_published_services
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,

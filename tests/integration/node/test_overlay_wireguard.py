@@ -9,8 +9,8 @@ from engine.overlay.core.addressing import TunnelAddressing
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import put_overlay
 from engine.overlay.wireguard import set_addressing
-from skep.api.types.overlay import Member
-from skep.api.types.wireguard import WireGuardPhase as Phase
+from skep.api.types.networking.overlay import Member
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from tests.integration.node.overlay_harness import (
     network,
     overlay_nodes,

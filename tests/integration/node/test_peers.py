@@ -19,7 +19,7 @@ from engine.images.access.views import restrict_to_namespace
 from engine.images.retention import retain
 from manager.images.core.inventory import ImageInventory
 from skep.api.errors import NotFound
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     ImageGrant,
     ImagePeer,
     ImageReport,

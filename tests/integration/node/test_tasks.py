@@ -29,7 +29,7 @@ from engine.images.load import load
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
 from engine.wiring import start
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig

@@ -19,7 +19,7 @@ from engine.trust.enforcer import TrustEnforcer
 from skep.api.access.image_namespaces import add_namespace
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import Internal
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from skep.api.types.registry import AuthConfig
 from skep.signatures.core.rules import UntrustedImage
 from tests.integration.node.image_store import ImageStoreHarness

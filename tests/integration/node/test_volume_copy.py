@@ -16,7 +16,7 @@ from agent.data.copy import programs, volume_pass
 from engine.adapters.mounts import detach
 from engine.volumes.create import create
 from skep.api.errors import Conflict, Internal, NoSpaceLeft, Unavailable, Unsupported
-from skep.api.types.volume_steps import VolumeDefinition
+from skep.api.types.data.volume_steps import VolumeDefinition
 from skep.process import linux
 from tests.integration.node.file_trees import describe_tree, fill_tree
 from tests.integration.node.volume_moves import moves, settle_at_once

@@ -17,7 +17,7 @@ from agent.data.env import StepProgress
 from engine.volumes.create import create
 from engine.volumes.remove import remove
 from skep.api.errors import NoSpaceLeft, Unavailable
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.process.times import SECOND_NS, to_api_time
 from tests.integration.node.file_trees import describe_tree
 from tests.integration.node.volume_moves import moves, settle_at_once

@@ -21,7 +21,7 @@ from engine.core.id_maps import IdMaps
 from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.volume_steps import CopyVolumes, OfferVolumes
+from skep.api.types.data.volume_steps import CopyVolumes, OfferVolumes
 from skep.pki.certificates import CertificateRole, Identity
 from skep.process.tasks import cancel
 from tests.fakes.certificates import FakeCertificates

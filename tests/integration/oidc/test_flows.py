@@ -20,8 +20,8 @@ from manager.access.oidc.core.tokens import verify_nonce
 from manager.access.oidc.id_token_verifier import create_verifier
 from skep.api.errors import SkepError
 from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce
-from skep.api.types.logins import CertificateRequest
-from skep.api.types.providers import Provider
+from skep.api.types.auth.logins import CertificateRequest
+from skep.api.types.auth.providers import Provider
 from skep.client.oidc.id_token import IdTokenOptions, prepare_login
 from skep.process.clock import SystemClock
 from tests.oidc.browser import log_in

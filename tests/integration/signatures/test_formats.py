@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from engine.settings import LiveSettings, Settings
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
-from skep.api.types.trust import TrustPolicy
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.process.clock import SystemClock
 from skep.registry.client import HttpRegistry

@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import count
 from typing import Any
 
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import FATAL, WRONG

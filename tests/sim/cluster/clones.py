@@ -6,8 +6,8 @@ import asyncio
 from contextlib import suppress
 
 from agent.swarm.leave import leave
-from skep.api.types.node_health import BrokenPath
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.node_health import BrokenPath
+from skep.api.types.monitoring.overview import Finding
 from skep.process.tasks import wait_first
 from tests.sim.cluster.cluster import ApiError, Cluster, run_in
 from tests.sim.cluster.disk import DiskState

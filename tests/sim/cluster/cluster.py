@@ -12,7 +12,7 @@ from agent.swarm.init import init
 from agent.swarm.join import join
 from manager.raft.leadership import ApiRequest
 from manager.routing.local_call import serve_local
-from skep.api.types.overview import Overview
+from skep.api.types.monitoring.overview import Overview
 from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.machine import Machine

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, suppress
 
-from skep.api.types.overview import FindingLevel
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
+from skep.api.types.monitoring.overview import FindingLevel
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.held_files import iter_leftover_files
 from tests.sim.cluster.oracle import Rule

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
-from skep.api.types.volume_steps import STAGING_PREFIX
+from skep.api.types.data.volume_steps import STAGING_PREFIX
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.replication import LABELS
 

@@ -16,7 +16,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import Multiplexer, TunnelStream
 from skep.api.errors import Conflict
 from skep.api.previews import PREVIEW_LABEL, read_preview_id
-from skep.api.types.volume_steps import (
+from skep.api.types.data.volume_steps import (
     STEP_PATH,
     BackUpVolume,
     CheckRepository,

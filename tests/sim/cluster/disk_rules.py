@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.disk import DiskState
 from tests.sim.cluster.machine import Machine

@@ -18,7 +18,7 @@ from agent.executor.interface import ExitStatus, RunningContainer
 from engine.containers.task_restart import RestartChannel
 from skep.api.errors import NoSuchContainer, NotFound
 from skep.api.previews import read_preview_id
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import (
     WriteConflict,

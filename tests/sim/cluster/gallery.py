@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.faults import FAULTS

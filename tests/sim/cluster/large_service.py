@@ -19,10 +19,10 @@ from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
 from manager.loops.term import Term
 from manager.state.queries.node_status import Registration
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.deploys.readiness import PortReport, PortState, ReadinessReport
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.nodes import EngineDescription, NodeDescription
-from skep.api.types.readiness import PortReport, PortState, ReadinessReport
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.wire_version import build_version_plugins
 from skep.process.tasks import wait_first

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import count
 
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.sim.cluster import second_writers
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import Container

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.overlay.core.state import AppliedUpdates
-from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from tests.fakes.overlay_plane import FakeOverlayPlane
 
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from agent.swarm.ports.manager import ManagerArguments
 from agent.tasks.worker import TaskWorker
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.wireguard_device import FakeWireGuardDevice

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.faults import FAULTS

@@ -16,7 +16,7 @@ from agent.readiness.probes import ProbedContainer
 from skep.api.errors import NoSuchContainer
 from skep.api.first_starts import compute_database_wait_s
 from skep.api.http_check import ProbeResponse
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 from tests.sim.cluster.engine import Container, SimulatedEngine
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.engine import Container
 from tests.sim.cluster.faults import FAULTS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.compose.load import load_stack
 from tests.sim.cluster.clocks import SLOW_RAFT
 from tests.sim.cluster.harness import simulated

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import suppress
 
 from skep.api.errors import SkepError
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.sim.cluster.cluster import ApiError, Cluster, run_in
 from tests.sim.cluster.shop import DATA, DATABASE
 

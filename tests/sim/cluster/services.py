@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
-from skep.api.types.readiness import TcpListener
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.readiness import TcpListener
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from tests.sim.cluster.probes import get_wait_s, list_listeners
 
 PUBLISHED = 8080

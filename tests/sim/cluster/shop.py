@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from tests.sim.cluster.cluster import Cluster
 from tests.sim.cluster.machine import Machine
 from tests.sim.cluster.reservations import CPU, MEMORY, add_reservation, build_reserver

@@ -10,7 +10,7 @@ from contextlib import suppress
 from operator import itemgetter
 
 from manager.orchestrator.core.crash_loops import STABLE_NS
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.convergence import MISSED_DEADLINES, NEEDS_OPERATOR
 from tests.sim.cluster.disk import DiskState

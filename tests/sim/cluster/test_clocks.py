@@ -7,7 +7,7 @@ import pytest
 
 from manager.clock.keeper import CALENDAR_LOOPS
 from manager.server.tls_identity import StoreNodeLookup
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from skep.pki.certificates import load_certificate
 from tests.sim.cluster import faults
 from tests.sim.cluster.clocks import (

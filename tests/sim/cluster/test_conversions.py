@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.process.times import SECOND_NS
 from tests.sim.cluster import faults
 from tests.sim.cluster.cluster import ApiError

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from skep.api.types.volume_steps import STAGING_PREFIX
+from skep.api.types.data.volume_steps import STAGING_PREFIX
 from tests.sim.cluster.cluster import ApiError, Cluster
 from tests.sim.cluster.data_copies import CLEANED, FILES, ROWS, CopiedStack, build_services
 from tests.sim.cluster.faults import FAULTS

@@ -6,7 +6,7 @@ import pytest
 
 from agent.data.commands import CommandFailed
 from skep.api.errors import Unavailable
-from skep.api.types.volume_steps import STAGING_PREFIX
+from skep.api.types.data.volume_steps import STAGING_PREFIX
 from tests.fakes.records import FakeRecords
 from tests.sim.cluster.data_copies import CLEANED, CopiedStack, build_services
 from tests.sim.cluster.harness import simulated

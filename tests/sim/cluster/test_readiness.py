@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.sim.cluster import faults
 from tests.sim.cluster.engine import CRASHING
 from tests.sim.cluster.harness import simulated

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.executor.task_storage import TaskRecord
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from skep.process.tasks import wait_forever
 from tests.sim.cluster import faults

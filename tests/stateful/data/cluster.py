@@ -19,11 +19,11 @@ from manager.secrets.operations import create_object
 from protos.skep.v1.tunnel_pb2 import ResponseHead
 from protos.tunnel import StreamBroken
 from skep.api.errors import Unavailable
-from skep.api.types.node_volumes import ReportedVolume, build_report
+from skep.api.types.data.node_volumes import ReportedVolume, build_report
+from skep.api.types.data.volume_steps import STEP_VERSION_PARAMETER, VolumeStep
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import STEP_VERSION_PARAMETER, VolumeStep
 from skep.process.tasks import wait_first
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES, Cluster

@@ -15,9 +15,9 @@ from manager.data.restores.restore import restore_volume
 from manager.orchestrator.claims.operations import release_claim
 from manager.services.create import create_service
 from skep.api.errors import Conflict, InvalidArgument, NotFound, Unavailable
-from skep.api.types.backups import BackupRequest
-from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
-from skep.api.types.volume_operations import MoveRequest
+from skep.api.types.data.backups import BackupRequest
+from skep.api.types.data.restores import RecoveryRequest, VolumeRestoreRequest
+from skep.api.types.data.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
 from tests.stateful.data.cluster import DataCluster
 from tests.stateful.machine import ClusterMachine, nodes, picks

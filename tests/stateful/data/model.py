@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 
 
 class DataModel:

@@ -6,8 +6,8 @@ import asyncio
 from dataclasses import dataclass, field
 
 from skep.api.errors import Conflict, NoSpaceLeft, NotFound, Unavailable
-from skep.api.types import volume_steps as steps
-from skep.api.types.volume_steps import KeptCopy, StepDone, build_staging_name
+from skep.api.types.data import volume_steps as steps
+from skep.api.types.data.volume_steps import KeptCopy, StepDone, build_staging_name
 
 _TRANSFER_S = 1.5
 

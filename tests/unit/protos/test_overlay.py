@@ -10,9 +10,9 @@ from protos.skep.v1 import dispatcher_pb2
 from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.errors import Unsupported
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
-from skep.api.types.gateway import HttpRoute
-from skep.api.types.http_options import HttpOptions
-from skep.api.types.overlay import (
+from skep.api.types.networking.gateway import HttpRoute
+from skep.api.types.networking.http_options import HttpOptions
+from skep.api.types.networking.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,

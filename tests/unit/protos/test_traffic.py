@@ -4,8 +4,8 @@ import pytest
 
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest
 from protos.traffic import from_wire, to_wire
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.monitoring.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 
 
 def test_largest_report_survives_the_wire():

@@ -6,7 +6,7 @@ import pytest
 
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest
 from protos.usage import from_wire, to_wire
-from skep.api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
 
 SAMPLE = UsageSample(Usage(0.5, 1 << 40, 3, 4), 4.5)
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from agent.data.restic.core.failures import PartialListing
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot
+from skep.api.types.data.cluster_backups import BackupChoice, ClusterSnapshot
 from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time, to_api_time
 
 _MAX_SKEW_NS: Final = 5 * MINUTE_NS

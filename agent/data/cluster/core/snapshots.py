@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.data.restic.core.snapshots import ResticSnapshot, SnapshotSpec
-from skep.api.types.cluster_backups import ClusterSnapshot, SnapshotOrigin
-from skep.api.types.volume_steps import BackUpImage, BackUpState
+from skep.api.types.data.cluster_backups import ClusterSnapshot, SnapshotOrigin
+from skep.api.types.data.volume_steps import BackUpImage, BackUpState
 from skep.process.times import from_api_time, to_api_time
 
 STATE_FILE: Final = "cluster.bak"

@@ -15,7 +15,7 @@ import msgspec
 
 from skep.api.backup_repository import describe_address
 from skep.api.errors import Internal, InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 from skep.api.url_credentials import redact_credentials
 from skep.process.printable import sanitize_line
 

@@ -16,7 +16,7 @@ from urllib.parse import quote, unquote
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.types.volume_steps import BackUpVolume, Snapshot
+from skep.api.types.data.volume_steps import BackUpVolume, Snapshot
 from skep.process.times import from_api_time, to_api_time
 
 RECEIPT_FILE: Final = "receipt"

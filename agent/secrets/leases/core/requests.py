@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from skep.api.types.assignments import AssignedSecret
+from skep.api.types.cluster.assignments import AssignedSecret
 from skep.vault.core.sources import VaultSource, expand_placeholders, parse_source_labels
 
 

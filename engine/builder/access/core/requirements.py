@@ -21,7 +21,7 @@ from skep.api.access.fields.mounts import list_target_requirements
 from skep.api.access.fields.process import list_ulimit_requirements
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.containers import Ulimit
 
 _HARMLESS_MOUNTS: Final = frozenset({"bind", "cache", "tmpfs", "secret", "ssh"})

@@ -17,7 +17,7 @@ from engine.gateway.core.haproxy.access_log import STREAM_MARK
 from engine.gateway.core.haproxy.backends import parse_task_id
 from engine.gateway.core.haproxy.counting import BrokenResponse
 from engine.gateway.core.reasons import REASONS, explain_connection_error, explain_termination
-from skep.api.types.traffic import GatewayLogEntry
+from skep.api.types.monitoring.traffic import GatewayLogEntry
 from skep.process.times import to_api_time
 
 SLOW_MS: Final = 1000

@@ -18,7 +18,7 @@ from typing import Final
 
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import Side, TaskProtocol
+from skep.api.types.networking.gateway import Side, TaskProtocol
 
 _RETRYABLE_SUFFIX: Final = ".repeatable"
 _BACKEND_SUFFIXES: Final = (

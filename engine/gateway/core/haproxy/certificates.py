@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from engine.gateway.core.haproxy.validation import HOST_NAME
-from skep.api.types.gateway import MAX_CERTIFICATE_NAMES, MAX_PEM_BYTES, HostCertificate
+from skep.api.types.networking.gateway import MAX_CERTIFICATE_NAMES, MAX_PEM_BYTES, HostCertificate
 
 CERTIFICATE_LIST: Final = "certificates.list"
 _PEM_BLOCK = re.compile(

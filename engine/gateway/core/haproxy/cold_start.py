@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from skep.api.types.gateway import COLD_START_TIMEOUT_S
+from skep.api.types.networking.gateway import COLD_START_TIMEOUT_S
 
 FILE: Final = "cold_start.lua"
 SOURCE: Final = f"""\

@@ -30,7 +30,7 @@ from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entrie
 from engine.gateway.core.haproxy.options import action as options
 from engine.gateway.core.haproxy.rules import render_host_rules, render_route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, RouteSlot
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.networking.gateway import HTTP_PORT, HTTPS_PORT
 
 CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "run.sh"

@@ -23,7 +23,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from engine.gateway.core.haproxy.counts import NO_PERIOD, TableRow
-from skep.api.types.gateway import LATENCY_BOUNDS_MS
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS
 
 GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
 """gRPC's UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS codes."""

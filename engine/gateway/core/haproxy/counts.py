@@ -30,7 +30,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from skep.api.types.gateway import (
+from skep.api.types.networking.gateway import (
     RequestCount,
     ServiceRequests,
     Side,

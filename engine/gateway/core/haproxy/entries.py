@@ -45,7 +45,7 @@ from engine.gateway.core.haproxy.paths import encode_route_path
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HTTPS_PORT, HostRule, RequestField, Side, Split
+from skep.api.types.networking.gateway import HTTPS_PORT, HostRule, RequestField, Side, Split
 
 ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"

@@ -14,8 +14,8 @@ from typing import Final
 from engine.gateway.core.haproxy.backends import parse_task_id
 from engine.gateway.core.haproxy.counts import TableRow, classify_status
 from engine.gateway.core.reasons import PLANNED_REASONS
-from skep.api.types.gateway import RequestCount, StatusClass
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import RequestCount, StatusClass
 
 _REQUEST_TABLES: Final = ("started", "requests")
 _COUNTER_RANGE: Final = 2**32

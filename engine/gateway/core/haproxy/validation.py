@@ -8,8 +8,8 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import Split
-from skep.api.types.http_options import HEADER_NAME_PATTERN, HttpOptions
+from skep.api.types.networking.gateway import Split
+from skep.api.types.networking.http_options import HEADER_NAME_PATTERN, HttpOptions
 
 MAX_MATCHES: Final = 2
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_][a-z0-9_.-]{0,252}")

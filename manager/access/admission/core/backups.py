@@ -17,7 +17,7 @@ from skep.api.labels.registry import list_labels
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
 from skep.api.labels.table.replication import REPLICATION
 from skep.api.labels.table.services import MOVE_FLUSH
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.services import ServiceSpec
 
 

@@ -29,7 +29,7 @@ from skep.api.labels.registry import find_label
 from skep.api.labels.row import PREFIX, Access, LabelScope
 from skep.api.labels.secret_variables import list_sources
 from skep.api.node_networks import find_predefined_network
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from skep.api.types.container_spec import (
     AppArmorOptions,
@@ -39,9 +39,9 @@ from skep.api.types.container_spec import (
     SELinuxContext,
 )
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RuntimeType, TaskSpec
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"

@@ -32,10 +32,10 @@ from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import DEFAULT_DOMAIN
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.containers import VolumeOptions
-from skep.api.types.stack_builds import is_built_from
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stack_builds import is_built_from
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from skep.vault.core.sources import parse_source
 

@@ -21,8 +21,8 @@ from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.http import http_settings
 from skep.api.labels.ingress import health_ports
 from skep.api.labels.table.http import HTTP_HOST
-from skep.api.types.access import AccessScope, Entitlement
-from skep.api.types.gateway import HostRule
+from skep.api.types.auth.access import AccessScope, Entitlement
+from skep.api.types.networking.gateway import HostRule
 from skep.api.types.services import ServiceSpec
 
 _PORT_RANGE: Final = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?")

@@ -19,7 +19,7 @@ from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, requi
 from skep.api.access.rights import AdminRequired, Requirement
 from skep.api.labels.row import LabelScope
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.cluster_networks import IPAMOptions
 from skep.api.types.objects import Driver
 

@@ -17,7 +17,7 @@ from skep.api.access.fields.references import check_name_unlisted
 from skep.api.access.operation import Resource
 from skep.api.access.ownership import choose_owner
 from skep.api.errors import PermissionDenied
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 Owned = Service | Network | Secret | Config
 T = TypeVar("T", bound=Owned)

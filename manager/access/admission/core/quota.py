@@ -34,9 +34,9 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied
 from skep.api.go_text import parse_size
 from skep.api.labels.autoscale import get_policy
-from skep.api.types.access import AccessScope, Quota
+from skep.api.types.auth.access import AccessScope, Quota
+from skep.api.types.cluster.runs import TRIAL_LABEL
 from skep.api.types.resources import NANO_CPUS_PER_CPU, Limit, ResourceObject, ResourceRequirements
-from skep.api.types.runs import TRIAL_LABEL
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 

@@ -27,8 +27,8 @@ from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http_options import MAINTENANCE_PAGE
 from skep.api.labels.table.rollout_checks import ROLLOUT_SMOKE
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_references(

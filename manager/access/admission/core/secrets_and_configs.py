@@ -52,7 +52,7 @@ from skep.api.labels.table.cluster import ACME_CA, ACME_DNS
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.table.notifications import ALERT_NOTIFY_SECRET, NOTIFY_SECRET
 from skep.api.labels.table.vault import VAULT_CA
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.objects import Driver
 from skep.vault.core.sources import parse_source
 

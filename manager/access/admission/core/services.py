@@ -43,7 +43,7 @@ from skep.api.access.rights import AdminRequired, OutsideScope
 from skep.api.errors import PermissionDenied
 from skep.api.labels import identity_token
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskState

@@ -16,7 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.scopes import list_scope_objects
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 
 def list_counted_stacks(state: View | Transaction, scope: AccessScope) -> set[str]:

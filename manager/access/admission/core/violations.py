@@ -24,8 +24,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import list_scope_objects
 from skep.api.access.scopes import ScopeIndex
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.auth.access import AccessPolicy, AccessScope
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 
 
 def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str]:

@@ -11,7 +11,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import StoredCredential
 from skep.api.errors import Conflict, InvalidArgument, Unauthenticated
-from skep.api.types.access import Credential, CredentialKind, User
+from skep.api.types.auth.access import Credential, CredentialKind, User
 from skep.process.times import SECOND_NS
 
 MAX_TOKENS_PER_USER: Final = 100

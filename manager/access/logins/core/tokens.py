@@ -28,8 +28,8 @@ from skep.api.errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from skep.api.types.access import Credential, CredentialKind, User
-from skep.api.types.logins import CredentialStatus, TokenSpec
+from skep.api.types.auth.access import Credential, CredentialKind, User
+from skep.api.types.auth.logins import CredentialStatus, TokenSpec
 
 _MIN_PREFIX_CHARS: Final = 4
 

@@ -20,8 +20,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID, StoredUser
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.access import User
-from skep.api.types.logins import GroupChange, UserSpec
+from skep.api.types.auth.access import User
+from skep.api.types.auth.logins import GroupChange, UserSpec
 
 MAX_USERS: Final = 10_000
 MAX_GROUPS: Final = 100

@@ -20,8 +20,8 @@ from manager.access.oidc.core.providers import (
 from manager.access.oidc.core.tokens import InvalidIdToken
 from skep.api.errors import Unauthenticated
 from skep.api.oidc.discovery import MAX_TOKEN_BYTES
-from skep.api.types.access import AccessPolicy
-from skep.api.types.providers import Provider
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.auth.providers import Provider
 from skep.process.printable import sanitize_line
 
 _MAX_NAME_LENGTH: Final = 256

@@ -17,8 +17,8 @@ from skep.api.access.principal import SERVICE_PREFIX
 from skep.api.errors import InvalidArgument
 from skep.api.labels.value_types import parse_duration
 from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
-from skep.api.types.overview import Finding, FindingLevel
-from skep.api.types.providers import JobRule, LoginProvider, Provider
+from skep.api.types.auth.providers import JobRule, LoginProvider, Provider
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
 

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from skep.api.errors import Unauthenticated
 from skep.api.oidc.discovery import MAX_TOKEN_BYTES
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from skep.process.printable import sanitize_line
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.access import UsedIdToken
 from skep.api.errors import PermissionDenied
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, User
-from skep.api.types.providers import Provider
+from skep.api.types.auth.access import AccessPolicy, User
+from skep.api.types.auth.providers import Provider
 from skep.process.printable import sanitize_line
 
 

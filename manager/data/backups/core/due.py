@@ -28,7 +28,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, list_volume_operations
 from skep.api.errors import SkepError
 from skep.api.labels.table.backups import BACKUP_CHECK
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
 from skep.process.times import HOUR_NS
 
 _MAX_UPKEEP_DELAY_NS: Final = 6 * HOUR_NS

@@ -26,8 +26,8 @@ from manager.state.queries.targets import is_target
 from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict, Unavailable
 from skep.api.labels.table.backups import BACKUP_STOP
+from skep.api.types.data.volume_operations import VolumeOperationKind
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationKind
 
 
 def build_backup(state: State, members: Sequence[SetMember], operation_id: str) -> VolumeOperation:

@@ -13,7 +13,7 @@ from manager.state.objects.backup import VolumeBackup
 from manager.state.objects.cluster import Downtime
 from manager.state.queries.downtimes import compute_running_ns
 from skep.api.labels.table.backups import Retention
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
 
 _PERIOD_FORMATS: Final = {

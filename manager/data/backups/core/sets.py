@@ -19,7 +19,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import VolumeID
 from skep.api.behavior_changes.v0_5_data import VOLUME_SETS
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 
 
 class SetMember(Struct, frozen=True):

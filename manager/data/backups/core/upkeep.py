@@ -22,8 +22,8 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_owners import is_left_behind, is_of_earlier_stack
 from manager.state.queries.downtimes import list_downtimes
 from manager.state.queries.volume_ids import find_backup_record
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_steps import Snapshot
 
 CHECK_PARTS: Final = 4
 

@@ -14,8 +14,8 @@ from manager.state.queries.local_images import is_reachable
 from manager.state.queries.scopes import get_image_namespace
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import DEFAULT_DOMAIN, InvalidReference, parse_normalized
+from skep.api.types.deploys.stack_builds import is_built_from
 from skep.api.types.nodes import NodeRole
-from skep.api.types.stack_builds import is_built_from
 
 
 class ImageNeeds:

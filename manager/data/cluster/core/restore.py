@@ -28,7 +28,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, backup_record_id
 from manager.state.objects.cluster import FormerNode
 from manager.state.queries.node_status import mark_down
-from skep.api.types.volume_operations import VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 
 _ENDED_MESSAGE: Final = "the cluster was restored from a backup that was taken while it ran"
 

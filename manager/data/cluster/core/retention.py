@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from manager.data.backups.core.retention import is_in_future, select_expired
 from manager.state.objects.cluster import Downtime
 from skep.api.labels.table.backups import Retention
-from skep.api.types.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.cluster_backups import SHORT_ID_LENGTH, ClusterSnapshot
+from skep.api.types.data.volume_steps import Snapshot
 
 
 def select_own(snapshots: Sequence[ClusterSnapshot], writer_id: str) -> list[ClusterSnapshot]:

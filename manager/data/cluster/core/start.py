@@ -22,7 +22,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.table.backups import BACKUP_CLUSTER
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 _KEY: Final = re.compile(r"SKEPBACKUP-1-[A-Za-z0-9+/_-]{43}=?")
 

@@ -16,15 +16,15 @@ from manager.state.objects.node import Node
 from manager.state.queries.secret_versions import find_secret
 from skep.api.backup_repository import hash_repository, parse_repository
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_backups import (
+from skep.api.types.data.cluster_backups import (
     BackupImage,
     FormerNodeStatus,
     StateSummary,
     get_image_key,
 )
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.api.types.nodes import NodeRole
-from skep.api.types.volume_operations import VolumeOperationKind
 
 _COUNTED_KINDS = ("nodes", "services", "tasks", "networks", "secrets", "configs")
 

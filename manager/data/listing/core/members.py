@@ -12,7 +12,7 @@ from manager.orchestrator.claims.core.member_data import MemberData, iter_all_me
 from manager.reporting.search import to_natural_key
 from manager.state.core.query import View
 from manager.state.queries.volume_ids import VolumeID
-from skep.api.types.volume_listing import ListedMember, ListedVolume
+from skep.api.types.data.volume_listing import ListedMember, ListedVolume
 
 
 def join_members(

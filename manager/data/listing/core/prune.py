@@ -22,8 +22,8 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import list_volume_operations
 from skep.api.behavior_changes.v0_5_data import UNPROVEN_REPLACEMENTS
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
-from skep.api.types.volume_operations import VolumeOperationPhase
+from skep.api.types.data.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 from skep.process.printable import sanitize_line
 from skep.process.times import from_api_time
 

@@ -31,7 +31,7 @@ from manager.state.queries.volume_ids import (
 from manager.state.queries.volume_operations import VolumeBusy
 from manager.state.refs import resolve
 from skep.api.errors import Conflict
-from skep.api.types.volume_listing import RemovedData, VolumeRemoval, VolumeRemoveRequest
+from skep.api.types.data.volume_listing import RemovedData, VolumeRemoval, VolumeRemoveRequest
 
 
 def plan_removal(

@@ -29,8 +29,8 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, find_valid_backup
 from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
 from skep.api.filters import Filters
-from skep.api.types.node_volumes import ReportedVolume
-from skep.api.types.volume_listing import ListedCopy, ListedVolume, MeasuredVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.data.volume_listing import ListedCopy, ListedVolume, MeasuredVolume
 from skep.process.times import to_api_time
 
 Answers: TypeAlias = Mapping[str, Sequence[MeasuredVolume]]

@@ -26,7 +26,7 @@ from manager.state.queries.targets import is_target
 from skep.api.errors import Conflict
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 def require_server(state: State, service: Service) -> Task:

@@ -28,9 +28,9 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.databases import find_service_database
 from skep.api.errors import Conflict
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, DeclaredDatabase
-from skep.api.types.claims import SINGLE_LABEL
+from skep.api.types.cluster.runs import OneOffRequest
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
-from skep.api.types.runs import OneOffRequest
+from skep.api.types.data.claims import SINGLE_LABEL
 from skep.api.types.tasks import TaskState
 
 _TIMELINE: Final = re.compile(r"timeline ([0-9]+) (primary|standby)")

@@ -12,8 +12,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from skep.api.behavior_changes.v0_5_data import DRAINS_AFTER_MOVES
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 from skep.api.types.nodes import DrainRequest
-from skep.api.types.volume_operations import VolumeOperationPhase
 
 
 def add_drains(

@@ -33,8 +33,8 @@ from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import MOVE_FLUSH
-from skep.api.types.node_volumes import VolumeStorage
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.node_volumes import VolumeStorage
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 
 class MoveRefused(Conflict):

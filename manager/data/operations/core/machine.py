@@ -42,9 +42,9 @@ from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.behavior_changes.v0_5_data import RESTORE_ROLLBACKS, RESTORES_GO_FIRST
 from skep.api.errors import Conflict
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import MINUTE_NS
 
 _HISTORY_LENGTH: Final = 100

@@ -6,7 +6,7 @@ from collections import deque
 from typing import Final
 
 from skep.api.frames import HEADER
-from skep.api.types.volume_operations import select_last_lines
+from skep.api.types.data.volume_operations import select_last_lines
 from skep.process.stack_traces import SEARCHED_LINES
 
 _MAX_LINE_BYTES: Final = 4096

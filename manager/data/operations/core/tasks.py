@@ -18,9 +18,9 @@ from manager.state.queries.replication import is_group_task
 from manager.state.queries.rollouts import active_rollout, is_halted
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.reasons.tasks import TaskReason
+from skep.api.types.data.volume_operations import VolumeOperationKind
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS
 
 STABLE_NS: Final = 2 * SECOND_NS

@@ -24,9 +24,9 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.backup_repository import RepositoryKind, parse_location, parse_repository
 from skep.api.errors import InvalidArgument, NotFound, PermissionDenied
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
-from skep.api.types.access import Entitlement
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.auth.access import Entitlement
+from skep.api.types.data.volume_steps import RepositoryAccess
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 class Repository(Struct, frozen=True, kw_only=True):

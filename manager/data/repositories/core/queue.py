@@ -22,7 +22,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.scopes import find_stack_scope
 from skep.api.errors import SkepError
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 MAX_BACKUPS_PER_NODE: Final = 2
 

@@ -16,7 +16,7 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.behavior_changes.v0_5_data import DOUBTFUL_SNAPSHOTS
 from skep.api.errors import Conflict
-from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.data.restores import VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from skep.process.times import from_api_time
 

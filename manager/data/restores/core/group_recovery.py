@@ -44,8 +44,8 @@ from manager.state.queries.volume_ids import (
     list_volume_operations,
 )
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.restores import RestorePlan
-from skep.api.types.volume_operations import VolumeOperationPhase
+from skep.api.types.data.restores import RestorePlan
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 from skep.process.times import format_whole_seconds
 
 

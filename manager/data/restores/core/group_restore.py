@@ -31,7 +31,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import Conflict
-from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
+from skep.api.types.data.restores import RestorePlan, VolumeRestoreRequest
 
 
 def find_restored_member(

@@ -28,7 +28,7 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import get_subpath, list_mounts
 from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
 from skep.api.errors import Conflict
-from skep.api.types.restores import RestorePlan
+from skep.api.types.data.restores import RestorePlan
 
 
 class MemberChange(Struct, frozen=True):

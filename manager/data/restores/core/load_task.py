@@ -32,12 +32,12 @@ from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, find_database
 from skep.api.recipes.recipe import INIT_SCRIPTS
+from skep.api.types.cluster.runs import OneOffRequest
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.runs import OneOffRequest
+from skep.api.types.data.volume_steps import DUMP_FILE
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import DUMP_FILE
 
 _DUMP_FOLDER: Final = "/.skep-restore"
 _STAGED_FOLDER: Final = "/.skep-staged"

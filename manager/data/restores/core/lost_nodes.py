@@ -10,7 +10,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import has_session, is_down_but_serving, is_paused, is_up
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.restores import RecoveryRequest
+from skep.api.types.data.restores import RecoveryRequest
 from skep.process.printable import sanitize_line
 
 

@@ -31,7 +31,7 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.behavior_changes.v0_5_data import VOLUME_SETS
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.data.restores import VolumeRestoreRequest
 
 
 class RestoreMember(Struct, frozen=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.queries.volume_ids import find_backup_record, list_volume_operations
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
 
 

@@ -41,9 +41,9 @@ from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
-from skep.api.types.volume_operations import VolumeOperationKind
-from skep.api.types.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
+from skep.api.types.data.restores import RestorePlan, VolumeRestoreRequest
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_steps import STAGING_PREFIX, STANDBY_PREFIX
 from skep.process.times import from_api_time
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")

@@ -47,9 +47,9 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5_data import OUTDATED_BACKUPS
 from skep.api.behavior_changes.v0_6 import REJOINED_HOMES
 from skep.api.errors import Conflict
-from skep.api.types.claims import describe_data
-from skep.api.types.node_volumes import VolumeStorage
-from skep.api.types.restores import RestorePlan, VolumeRestoreRequest
+from skep.api.types.data.claims import describe_data
+from skep.api.types.data.node_volumes import VolumeStorage
+from skep.api.types.data.restores import RestorePlan, VolumeRestoreRequest
 from skep.process.times import format_whole_seconds
 
 

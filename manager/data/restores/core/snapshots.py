@@ -31,9 +31,9 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.behavior_changes.v0_5_data import LISTINGS_OF_OLD_NODES
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.access import get_scope_name
-from skep.api.types.restores import SnapshotStatus, VolumeRestoreRequest
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.auth.access import get_scope_name
+from skep.api.types.data.restores import SnapshotStatus, VolumeRestoreRequest
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
 
 SHORT_ID_LENGTH: Final = 8

@@ -21,7 +21,7 @@ from manager.state.queries.volume_ids import find_backup_record, find_valid_back
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.errors import Conflict
 from skep.api.labels.table.backups import BACKUP_LOAD
-from skep.api.types.volume_steps import StandbyPass, build_standby_name
+from skep.api.types.data.volume_steps import StandbyPass, build_standby_name
 from skep.process.times import format_whole_seconds, from_api_time
 
 

@@ -27,8 +27,8 @@ from manager.state.queries.replication import find_member_secret
 from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
-from skep.api.types.restores import PlannedVolume, RestorePlan
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.restores import PlannedVolume, RestorePlan
+from skep.api.types.data.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 

@@ -41,9 +41,9 @@ from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.volume_steps import Snapshot
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 
 def find_location(state: State, name: str, rights: Rights | Unrestricted) -> DataLocation | None:

@@ -26,9 +26,9 @@ from manager.state.queries.data_owners import (
 from manager.state.queries.volume_ids import VolumeID, find_backup_record, is_same_volume
 from skep.api.access.grants import NO_POLICY
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.access import get_scope_name
-from skep.api.types.restores import SnapshotSelection
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.auth.access import get_scope_name
+from skep.api.types.data.restores import SnapshotSelection
+from skep.api.types.data.volume_operations import VolumeOperationKind
 
 _MAX_FORGOTTEN: Final = 10_000
 """Bounds the log entry that stores the ids."""

@@ -25,7 +25,7 @@ from manager.state.queries.volume_ids import (
 )
 from skep.api.errors import Conflict, Unavailable
 from skep.api.recipes.declared import DeclaredDatabase
-from skep.api.types.volume_steps import StageDump
+from skep.api.types.data.volume_steps import StageDump
 
 
 class SourceVolume(Struct, frozen=True):

@@ -11,7 +11,7 @@ from manager.state.queries.data_copies import list_unready_claims, map_awaited_c
 from manager.state.queries.stacks import list_services
 from manager.state.queries.volume_ids import list_volume_operations
 from skep.api.errors import Conflict
-from skep.api.types.volume_operations import VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 
 
 def explain_busy_source(state: State, operation: VolumeOperation) -> str:

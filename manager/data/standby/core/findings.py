@@ -28,8 +28,8 @@ from manager.state.queries.volume_ids import list_volume_claims, list_volume_cop
 from skep.api.access.redaction import hide_in_text
 from skep.api.errors import Conflict
 from skep.api.labels.table.standby_copies import STANDBY_COPIES
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.process.times import format_whole_seconds
 
 _LIST: Final = "skep volume ls"

@@ -15,7 +15,7 @@ from manager.state.queries.stacks import find_latest, list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_operations
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 
 def explain_pause(state: State, plan: StandbyPlan, copy_id: str) -> str:

@@ -29,13 +29,13 @@ from manager.state.queries.volume_ids import (
 )
 from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.errors import Conflict
-from skep.api.types.nodes import NodeAvailability
-from skep.api.types.volume_operations import (
+from skep.api.types.data.volume_operations import (
     VolumeOperationKind,
     VolumeOperationPhase,
     select_last_lines,
 )
-from skep.api.types.volume_steps import LeftFiles
+from skep.api.types.data.volume_steps import LeftFiles
+from skep.api.types.nodes import NodeAvailability
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 RESTART_WAIT_NS: Final = 5 * MINUTE_NS

@@ -22,9 +22,9 @@ from manager.state.queries.volume_ids import VolumeID, find_volume_owner
 from skep.api.behavior_changes.v0_4 import BACKUP_ADVICE
 from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME, UNCLEANED_COPIES
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
-from skep.api.types.overview import Finding, StatusAdvice
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.monitoring.overview import Finding, StatusAdvice
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 _MAX_NAMES: Final = 100
 _PROGRESS_REASONS: Final = {

@@ -28,9 +28,9 @@ from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
 from skep.api.behavior_changes.v0_5_data import DOUBTFUL_BACKUP_FINDINGS
 from skep.api.labels.table.backups import BACKUP_CHECK
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.process.times import (
     DAY_NS,
     HOUR_NS,

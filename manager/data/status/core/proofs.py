@@ -14,8 +14,8 @@ from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_valid_backup, is_backup_outdated
 from skep.api.access.redaction import hide_in_text
 from skep.api.behavior_changes.v0_5_data import DOUBTFUL_BACKUP_FINDINGS
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 _REPORTED_INTERRUPTIONS: Final = 3
 

@@ -14,7 +14,7 @@ from manager.state.core.query import View
 from manager.state.objects.claim import Claim, Setback
 from manager.state.queries.node_facts import get_node_ref
 from manager.state.queries.standby_copies import list_standby_copies
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.times import format_whole_seconds
 
 

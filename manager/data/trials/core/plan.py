@@ -31,9 +31,9 @@ from manager.state.queries.node_status import get_node_name, is_schedulable
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.errors import Conflict
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.data.volume_steps import Snapshot
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.volume_operations import VolumeOperationKind
-from skep.api.types.volume_steps import Snapshot
 from skep.process.times import to_api_time
 
 _KINDS_THAT_NEED_ROOM: Final = (VolumeOperationKind.MOVE, VolumeOperationKind.RESTORE)

@@ -31,13 +31,13 @@ from manager.state.queries.scopes import get_short_name
 from skep.api.labels.table.privileges import PRIVILEGES, SOCKETS
 from skep.api.labels.table.services import Condition
 from skep.api.labels.volume_use import is_member_state
+from skep.api.types.cluster.runs import TRIAL_LABEL, OneOffRequest
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount
+from skep.api.types.data.volume_steps import build_staging_name
 from skep.api.types.resources import Limit, ResourceRequirements
-from skep.api.types.runs import TRIAL_LABEL, OneOffRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_steps import build_staging_name
 
 _HOST_LABELS: Final = (PRIVILEGES.prefix, SOCKETS.prefix)
 _HARMLESS_SYSTEM_FILES: Final = ("/etc/", "/usr/share/")

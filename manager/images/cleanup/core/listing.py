@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from manager.images.cleanup.core.needs import NeedIndex
 from skep.api.filters import Filters, InvalidFilter
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.cluster_images import is_retention_tag
-from skep.api.types.image_cleanup import ClusterImage, StoredImage, StoredName
+from skep.api.types.distribution.cluster_images import is_retention_tag
+from skep.api.types.distribution.image_cleanup import ClusterImage, StoredImage, StoredName
 
 _SOURCES: Final = ("registry", "local")
 _FILTERS: Final = ("reference", "source", "service", "needed", "user")

@@ -15,7 +15,7 @@ from manager.state.queries.scopes import get_image_namespace
 from manager.state.queries.task_state import is_active
 from skep.api.image_mounts import iter_mounted_images
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.image_cleanup import ImageNeed, StoredImage
+from skep.api.types.distribution.image_cleanup import ImageNeed, StoredImage
 
 _ID_PREFIX: Final = re.compile(r"(?:sha256:)?([0-9a-f]{1,64})")
 

@@ -11,7 +11,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.private_texts import collect_private_texts
 from manager.state.queries.stacks import list_services
 from skep.api.private_texts import hide_quotes
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.overview import Finding
 
 _NAME: Final = re.compile(r"[\w-]+")
 

@@ -19,7 +19,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.alert import AlertEvent, AlertEventType, AlertQueue
 from manager.state.objects.meta import derive_id
 from skep.api.labels.table.notifications import ALERT_RECEIVER
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
 

@@ -14,8 +14,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.state.objects.alert import Alert, AlertEvent, AlertEventType, AlertQueue
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
 
 MAX_ALERTS_PER_LEVEL: Final = 100

@@ -12,8 +12,8 @@ from typing import Final
 
 from manager.reporting.traffic_verdicts import TRAFFIC_REASONS
 from manager.state.objects.alert import Alert
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 _CONFIRM_AFTER_S: Final = {Level.ERROR: 10.0, Level.WARNING: 20.0}
 END_AFTER_S: Final = 30.0

@@ -22,8 +22,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import derive_id
 from manager.state.objects.service import Service
 from skep.api.labels.table.notifications import ALERT_RECEIVER
-from skep.api.types.overview import Finding
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import Finding
 
 _LABELS: Final = (ALERT_RECEIVER.address, ALERT_RECEIVER.secret, ALERT_RECEIVER.format)
 

@@ -8,7 +8,7 @@ from itertools import accumulate
 from operator import add
 from typing import Final
 
-from skep.api.types.gateway import LATENCY_BOUNDS_MS
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS
 
 DEFAULT_ERROR_LIMIT: Final = 0.05
 """The tolerated error rate of a service without a past."""

@@ -14,7 +14,7 @@ from manager.monitoring.anomalies.core.baselines import (
 )
 from manager.monitoring.anomalies.core.bursts import Burst
 from manager.monitoring.anomalies.core.detector import Detector, Patience
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 Past: TypeAlias = Sequence[tuple[float, RequestCount]]
 """The steps of a service's history, oldest first: their end and their requests."""

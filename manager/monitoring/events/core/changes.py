@@ -32,8 +32,8 @@ from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.trust.core.findings import to_policy_event, to_untrusted_event
-from skep.api.types.cluster_events import ClusterEvent
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.cluster_events import ClusterEvent
 from skep.api.types.tasks import TaskState
 
 FindObject = Callable[[str, str], Any]

@@ -18,7 +18,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import InvalidArgument
 from skep.api.filters import has_labels
-from skep.api.types.cluster_events import GAP, ClusterEvent
+from skep.api.types.monitoring.cluster_events import GAP, ClusterEvent
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
 _TYPES = (

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from manager.monitoring.events.core.cursor import CursorTracker, EventPosition
 from manager.monitoring.events.core.filters import EventFilter
 from manager.state.objects.node import Node
-from skep.api.types.cluster_events import GAP, ClusterEvent, ContainerEventBatch
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.events import EventMessage
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.cluster_events import GAP, ClusterEvent, ContainerEventBatch
 from skep.process.times import SECOND_NS, to_api_time
 
 GapAction = Literal["lost", "unreachable", "unsupported"]

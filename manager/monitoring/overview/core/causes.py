@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
-from skep.api.types.node_health import DISK_FAILED, DISK_HUNG
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.node_health import DISK_FAILED, DISK_HUNG
+from skep.api.types.monitoring.overview import Finding
 
 # If a node has several of these faults, the first explains the others.
 _CAUSES: Final = (

@@ -10,8 +10,8 @@ from manager.ca.core.signer import get_signer
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.node import Node
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate
 from skep.process.times import SECOND_NS

@@ -69,10 +69,10 @@ from manager.wireguard.core.findings import check_wireguard
 from skep.api.behavior_changes.v0_5 import UNKNOWN_STATUS
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.types.autoscale import AutoscalerStatus
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.cluster.autoscale import AutoscalerStatus
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
+from skep.api.types.networking.gateway import GatewayReport
 
 _CLUSTER: Final = FindingSubject("cluster")
 

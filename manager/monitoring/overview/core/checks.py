@@ -10,9 +10,9 @@ from msgspec import Struct
 from manager.monitoring.overview.core.gates import apply_gates
 from manager.reporting.finding import FindingCheck, FindingSubject
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.overview import Finding, StatusAdvice, StatusCheck
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.overview import StatusCheckState as State
+from skep.api.types.monitoring.overview import Finding, StatusAdvice, StatusCheck
+from skep.api.types.monitoring.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import StatusCheckState as State
 
 _WORST_FIRST: Final = (State.FAILED, State.UNKNOWN, State.PASSED)
 

@@ -8,7 +8,7 @@ from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.queries.node_facts import collect_node_facts
 from skep.api.remedies import NodeFault, describe_remedy
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 
 
 def check_clones(view: View) -> Iterator[Finding]:

@@ -33,9 +33,9 @@ from skep.api.raft_timing import (
     clamp_ticks,
 )
 from skep.api.remedies import NodeFacts, NodeFault, append_remedy, describe_remedy
+from skep.api.types.monitoring.overview import Finding, StatusAdvice
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeState
-from skep.api.types.overview import Finding, StatusAdvice
-from skep.api.types.overview import FindingLevel as Level
 from skep.pki.certificates import describe_weak_key, load_certificate
 from skep.pki.errors import BadCertificate
 from skep.process.times import SECOND_NS

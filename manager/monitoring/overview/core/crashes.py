@@ -27,9 +27,9 @@ from manager.state.objects.task import Crash, CrashCause, CrashCount, Task
 from manager.state.queries.releases import find_release, name_deploy
 from manager.state.queries.revisions import revisions_of
 from skep.api.reasons.tasks import TaskReason, parse_task_error
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import OUT_OF_MEMORY, TaskSpec
 from skep.process.times import HOUR_NS, MINUTE_NS
 

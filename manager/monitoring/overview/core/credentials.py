@@ -10,8 +10,8 @@ from manager.reporting.finding import FindingSubject, suggest_ps_command
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from skep.api.reasons.tasks import TaskReason, parse_task_error
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
 
 _INVALID_REASONS: Final = frozenset({TaskReason.CREDENTIALS_EXPIRED, TaskReason.PASSWORD_REFUSED})

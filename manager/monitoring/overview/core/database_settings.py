@@ -14,7 +14,7 @@ from manager.state.queries.database_settings import (
     get_settings_deadline_ns,
 )
 from skep.api.behavior_changes.v0_6 import UNAPPLIED_SETTINGS
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 
 
 def check_settings(view: View, service: Service, now_ns: int) -> Iterator[Finding]:

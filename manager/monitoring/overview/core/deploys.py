@@ -27,10 +27,10 @@ from manager.state.queries.rollouts import (
 from manager.state.queries.stacks import find_latest
 from skep.api.behavior_changes.v0_6 import ONE_ROLLBACK_WARNING
 from skep.api.reasons.updates import UpdateReason, parse_update_message
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, WatchState
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, WatchState
 from skep.process.times import format_whole_seconds, from_api_time
 
 

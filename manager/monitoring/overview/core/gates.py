@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from skep.api.behavior_changes import v0_4, v0_5
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.overview import Finding, StatusAdvice
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding, StatusAdvice
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.process.printable import sanitize_line
 
 

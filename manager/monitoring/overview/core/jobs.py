@@ -19,8 +19,8 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
 from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
 

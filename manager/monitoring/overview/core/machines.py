@@ -13,16 +13,16 @@ from manager.reporting.finding import FindingSubject, format_span
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from skep.api.labels.table.cluster import SSH_DESTINATION
-from skep.api.types.machines import (
+from skep.api.types.cluster.machines import (
     CLAIM_LABEL,
     CLAIM_VALUE,
     JOINING_LABEL,
     LONG_HEARTBEAT_NS,
     REMOVING_LABEL,
 )
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeAvailability, NodeRole
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
 from skep.process.times import SECOND_NS
 
 # A little longer than the commands wait for one node by default.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from manager.reporting.finding import FindingSubject
-from skep.api.types.node_health import DISK_HUNG, HealthReport
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.node_health import DISK_HUNG, HealthReport
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 
 def check_manager_disks(

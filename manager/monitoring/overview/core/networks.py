@@ -15,8 +15,8 @@ from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.queries.node_status import is_up
 from skep.api.subnet_choice import contains
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.wire_version import supported_version
 
 _WARNING_RATIO: Final = 0.8

@@ -17,9 +17,9 @@ from manager.reporting.traffic_verdicts import TrafficProblem
 from manager.state.core.query import View
 from manager.tasks.core.index import SlotCounts
 from manager.wireguard.core.reports import Observed
-from skep.api.types.autoscale import AutoscalerStatus
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.node_health import HealthReport
+from skep.api.types.cluster.autoscale import AutoscalerStatus
+from skep.api.types.monitoring.node_health import HealthReport
+from skep.api.types.networking.gateway import GatewayReport
 
 
 class Observations(Struct, frozen=True, kw_only=True):

@@ -21,8 +21,8 @@ from manager.state.queries.compatibility import get_level, is_change_disabled
 from skep.api.behavior_changes.v0_4 import SUGGESTED_COMMANDS
 from skep.api.behavior_changes.v0_5 import GROUPED_FINDINGS
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.overview import Finding, Overview
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding, Overview
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 MAX_FINDINGS: Final = 100
 """The maximum length of each list in the overview."""

@@ -11,9 +11,9 @@ from manager.stacks.progress.ports import iter_port_faults
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.task_summaries import TaskSummaries
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.readiness import PortState
+from skep.api.types.deploys.readiness import PortState
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 
 
 def check_ports(

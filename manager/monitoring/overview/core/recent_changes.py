@@ -30,8 +30,8 @@ from manager.state.queries.secret_versions import T, get_kind_name, get_original
 from manager.state.queries.stacks import list_revisions, list_services
 from manager.state.queries.volume_operations import list_stops
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.contents import Cause
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import MINUTE_NS, SECOND_NS

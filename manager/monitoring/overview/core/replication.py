@@ -23,10 +23,10 @@ from manager.state.queries.targets import is_target
 from manager.state.queries.volume_operations import list_claim_operations
 from skep.api.labels.table.replication import REPLICATION_LAG, REPLICATION_SYNCED
 from skep.api.progress import human_size
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.monitoring.overview import Finding, GroupMemberStatus, GroupStatus, MemberState
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.overview import Finding, GroupMemberStatus, GroupStatus, MemberState
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.replication import MemberRole
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 Lags: TypeAlias = Mapping[str, Mapping[str, int]]

@@ -18,10 +18,16 @@ from manager.state.queries.node_status import get_node_name
 from manager.state.queries.releases import find_release
 from manager.state.queries.revisions import find_revision_number
 from manager.state.queries.stacks import find_latest, list_revisions
-from skep.api.types.node_health import DISK_FAILED, DISK_HUNG, HealthReport, TaskFault, TaskProblem
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.monitoring.node_health import (
+    DISK_FAILED,
+    DISK_HUNG,
+    HealthReport,
+    TaskFault,
+    TaskProblem,
+)
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import OUT_OF_MEMORY, TaskState
 
 TaskProblems: TypeAlias = Sequence[tuple[Task, TaskProblem]]

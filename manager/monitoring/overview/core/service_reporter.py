@@ -13,8 +13,8 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.reasons.tasks import TaskReason, parse_task_error
-from skep.api.types.node_health import TaskFault
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.node_health import TaskFault
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.process.times import to_api_time
 
 _LOCAL_REASONS: Final = tuple(TaskFault)

@@ -13,9 +13,9 @@ from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import has_session, is_disconnected, is_lost, is_up
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeState, has_engine
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 

@@ -19,7 +19,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 

@@ -56,9 +56,9 @@ from manager.tasks.core.index import SlotCounts
 from skep.api.behavior_changes.v0_5 import PLANNED_GAPS
 from skep.api.labels.table.services import MAY_EXIT, SCHEDULE
 from skep.api.reasons.tasks import TaskReason
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.nodes import NodeState
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 

@@ -10,8 +10,13 @@ from collections.abc import Mapping, Sequence
 
 from manager.monitoring.stats.core.traffic import count_by_class
 from manager.reporting.stats_series import Totals
-from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
+from skep.api.types.monitoring.cluster_stats import (
+    NodeStats,
+    ResourceAmount,
+    ServiceStats,
+    TaskStats,
+)
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 # Help texts, keyed by metric name suffix. Names that end in `_total` are counters.

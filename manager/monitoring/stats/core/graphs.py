@@ -15,8 +15,8 @@ from manager.reporting.history import (
 from manager.reporting.traffic_series import build_count
 from manager.rollouts.analysis.core.histogram import quantile_ms
 from manager.state.objects.service import Service
-from skep.api.types.cluster_stats import UsageHistory
-from skep.api.types.traffic import TrafficHistory
+from skep.api.types.monitoring.cluster_stats import UsageHistory
+from skep.api.types.monitoring.traffic import TrafficHistory
 from skep.process.times import SECOND_NS, to_api_time
 
 

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from manager.health.core.reports import HealthReports
 from manager.state.core.query import View
 from skep.api.path_remedies import describe_remedy
-from skep.api.types.cluster_stats import NodePath, NodeStats
-from skep.api.types.node_health import HealthReport
+from skep.api.types.monitoring.cluster_stats import NodePath, NodeStats
+from skep.api.types.monitoring.node_health import HealthReport
 
 _MAX_PATHS: Final = 10
 

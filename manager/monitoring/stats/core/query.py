@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from manager.reporting.history import FINE_STEP_S, RETENTION_BY_STEP_S
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
-from skep.api.types.cluster_stats import (
+from skep.api.types.monitoring.cluster_stats import (
     MAX_DAY_PAGE_SIZE,
     MAX_HISTORY_PAGE_SIZE,
     MAX_HISTORY_S,
@@ -19,7 +19,7 @@ from skep.api.types.cluster_stats import (
     StatsT,
     TaskStats,
 )
-from skep.api.types.traffic import TrafficStats
+from skep.api.types.monitoring.traffic import TrafficStats
 
 _SORT_VALUES: dict[str, Callable[[ResourceUsage], int]] = {
     "cpu": lambda usage: usage.NanoCPUs,

@@ -15,7 +15,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
 from manager.tasks.core.index_entry import get_resources
-from skep.api.types.cluster_stats import (
+from skep.api.types.monitoring.cluster_stats import (
     NodeStats,
     ResourceAmount,
     ResourceUsage,
@@ -23,8 +23,8 @@ from skep.api.types.cluster_stats import (
     TaskStats,
     UsageHistory,
 )
+from skep.api.types.monitoring.usage import Usage
 from skep.api.types.nodes import NodeState, has_engine
-from skep.api.types.usage import Usage
 from skep.process.times import SECOND_NS, to_api_time
 
 _PROBLEMS = {

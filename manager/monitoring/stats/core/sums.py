@@ -10,9 +10,9 @@ from manager.reporting.stats_series import TimedSample
 from manager.reporting.stats_store import StatsStore
 from manager.state.objects.task import Task
 from manager.tasks.core.index_entry import get_resources
-from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.monitoring.cluster_stats import ResourceAmount
+from skep.api.types.monitoring.usage import Usage
 from skep.api.types.tasks import TaskState
-from skep.api.types.usage import Usage
 
 # A task with a health check is STARTING until it is healthy, although its container runs.
 _RUNNING_STATES = (TaskState.RUNNING, TaskState.STARTING)

@@ -13,9 +13,9 @@ from manager.rollouts.analysis.core.histogram import quantile_ms
 from manager.state.core.query import View
 from manager.state.queries.releases import find_release
 from skep.api.labels.http import http_settings
-from skep.api.types.cluster_stats import ServiceStats, StatsT, TaskStats
-from skep.api.types.gateway import RequestCount, StatusClass
-from skep.api.types.traffic import RevisionTraffic, TrafficStats
+from skep.api.types.monitoring.cluster_stats import ServiceStats, StatsT, TaskStats
+from skep.api.types.monitoring.traffic import RevisionTraffic, TrafficStats
+from skep.api.types.networking.gateway import RequestCount, StatusClass
 
 _WINDOW_S = 60
 _PROBLEMS = {

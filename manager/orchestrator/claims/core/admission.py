@@ -33,10 +33,10 @@ from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.databases import DATABASE
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import STATEFUL, VOLUME_USE
-from skep.api.types.claims import describe_data
-from skep.api.types.hazards import Hazard
+from skep.api.types.data.claims import describe_data
+from skep.api.types.deploys.hazards import Hazard
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec, UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 _TWO_WRITERS = "would run two tasks on one volume"
 

@@ -10,7 +10,7 @@ from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, ge
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import may_use_volume
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 

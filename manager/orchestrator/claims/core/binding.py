@@ -88,7 +88,7 @@ from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.databases import declares_database
 from skep.api.errors import SkepError
 from skep.api.labels.replication import has_role_probe
-from skep.api.types.claims import (
+from skep.api.types.data.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     GENERATION_LABEL,
@@ -98,9 +98,9 @@ from skep.api.types.claims import (
     SUCCESSOR_LABEL,
     format_claim_names,
 )
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 # Volumes of earlier specs stay in the claim, so that a rollback finds them.

@@ -29,9 +29,9 @@ from manager.state.queries.volume_ids import list_volume_copies
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.behavior_changes.v0_4 import SHARED_STATEFUL_VOLUMES, VOLUME_HOMES
 from skep.api.databases import declares_database
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 State: TypeAlias = View | Transaction
 

@@ -18,8 +18,8 @@ from manager.orchestrator.claims.core.writers import (
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.queries.mounts import list_mounts
-from skep.api.types.claims import describe_data
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.data.claims import describe_data
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import GUARD_LABELS, WriteConflict, Writer

@@ -41,8 +41,8 @@ from skep.api.first_starts import (
     initializes_database,
 )
 from skep.api.reasons.tasks import TaskReason
-from skep.api.types.claims import describe_data
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.data.claims import describe_data
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 

@@ -39,7 +39,7 @@ from manager.state.queries.replication import find_primary, is_replication_group
 from manager.state.queries.task_state import is_active
 from skep.api.databases import is_database_server
 from skep.api.labels.replication import has_role_probe
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 from skep.api.types.services import ServiceSpec
 
 

@@ -37,8 +37,8 @@ from skep.api.image_mounts import get_unpinned_source
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.labels.volume_use import is_member_state
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import describe_data
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.data.claims import describe_data
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 
 _RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")

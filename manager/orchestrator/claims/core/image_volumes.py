@@ -24,7 +24,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.task import Task
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_operations import list_claim_operations
-from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
+from skep.api.types.data.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 

@@ -10,8 +10,8 @@ from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.labels.replication import has_role_probe
 from skep.api.labels.table.services import STATEFUL
 from skep.api.templates.limits import Budget
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 

@@ -35,7 +35,7 @@ from manager.state.queries.volume_ids import VolumeID, is_same_volume
 from skep.api.errors import Conflict
 from skep.api.labels.table.replication import REPLICATION_PRIMARY, REPLICATION_SYNCED
 from skep.api.labels.volume_use import is_member_state
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 
 
 class MemberData(Struct, frozen=True, kw_only=True):

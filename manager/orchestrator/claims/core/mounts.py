@@ -14,7 +14,8 @@ from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.labels.table.services import SHARED_FOLDERS
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target, is_system_path
-from skep.api.types.claims import (
+from skep.api.types.containers import Mount
+from skep.api.types.data.claims import (
     CLAIMED_VOLUMES_LABEL,
     GENERATION_LABEL,
     GENERATION_VARIABLE,
@@ -23,8 +24,7 @@ from skep.api.types.claims import (
     KEEPS_ANONYMOUS_LABEL,
     VolumeUse,
 )
-from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 

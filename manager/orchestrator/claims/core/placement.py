@@ -56,7 +56,7 @@ from manager.state.queries.replication import is_replication_group
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_ids import find_backup_record, find_valid_backup
 from manager.state.queries.volume_operations import find_hold
-from skep.api.types.claims import describe_data
+from skep.api.types.data.claims import describe_data
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 

@@ -31,7 +31,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name, is_schedulable, is_up, may_keep_tasks
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.tasks import TaskState
 
 

@@ -33,10 +33,10 @@ from manager.state.queries.stacks import find_latest
 from manager.state.queries.targets import is_live_task
 from skep.api.behavior_changes.v0_4 import VOLUME_HOMES
 from skep.api.behavior_changes.v0_5_data import PRIVATE_DATA, SECOND_DATABASE_SERVERS
-from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.data.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackDefaults
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
 from skep.api.types.tasks import TaskSpec
 from skep.api.writer_index import WriterIndex
 from skep.api.writers import (

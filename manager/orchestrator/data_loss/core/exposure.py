@@ -21,7 +21,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import find_scope
-from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.data.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability, has_engine
 from skep.api.types.tasks import TaskState
 

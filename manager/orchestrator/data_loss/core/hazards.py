@@ -27,8 +27,8 @@ from manager.state.objects.task import Task
 from manager.state.queries.compatibility import suggest_defaults_flag
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.deploys.hazards import Hazard, HazardKind
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 
 _VOLUME_CLAIMS_SCHEMA: Final = 4
 

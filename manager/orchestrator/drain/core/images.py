@@ -17,8 +17,8 @@ from manager.state.queries.local_images import (
 from manager.state.queries.node_release import has_engine_0_4
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import find_scope
-from skep.api.types.drain_plans import DrainCopy
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.cluster.drain_plans import DrainCopy
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.api.types.nodes import DrainTask
 
 

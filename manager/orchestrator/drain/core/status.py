@@ -26,8 +26,8 @@ from manager.state.queries.replication import find_wait_to_stop
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.behavior_changes.v0_3 import DRAIN_ORDER
 from skep.api.labels.table.services import MAX_UNAVAILABLE
+from skep.api.types.cluster.runs import TRIAL_LABEL
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
-from skep.api.types.runs import TRIAL_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 

@@ -26,7 +26,7 @@ from manager.state.queries.replication import (
 )
 from manager.state.queries.targets import is_live_task
 from skep.api.labels.table.replication import REPLICATION_SWITCHOVER, REPLICATION_SYNCED
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 from skep.api.types.tasks import TaskState
 
 

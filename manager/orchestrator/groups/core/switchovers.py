@@ -20,7 +20,7 @@ from manager.orchestrator.groups.core.group import Group, is_ready
 from manager.state.objects.group import GroupRecord, Switchover
 from manager.state.queries.node_status import may_keep_tasks
 from manager.state.queries.replication import GroupMember, is_group_task
-from skep.api.types.volume_steps import SWITCHOVER_TIMEOUT_S
+from skep.api.types.data.volume_steps import SWITCHOVER_TIMEOUT_S
 from skep.process.times import SECOND_NS
 
 _EFFECT_TIMEOUT_NS: Final = 15 * SECOND_NS

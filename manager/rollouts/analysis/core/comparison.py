@@ -25,7 +25,7 @@ from manager.rollouts.analysis.core.histogram import (
 from manager.rollouts.analysis.core.pairing import Hits, PairedBatch, PairedTest
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 _ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5

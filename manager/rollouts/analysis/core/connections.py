@@ -16,7 +16,7 @@ from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Analysis, ConnectionLimit, Rollout
 from manager.state.queries.rollouts import UNDECIDED_CONNECTIONS, has_undecided_connections
-from skep.api.types.connections import ConnectionCount, ConnectionCounts
+from skep.api.types.deploys.connections import ConnectionCount, ConnectionCounts
 
 CONNECTIONS_CHECK: Final = "max-failed-connections"
 _PASSED: Final = Verdict()

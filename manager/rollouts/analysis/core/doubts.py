@@ -23,7 +23,7 @@ from manager.rollouts.analysis.core.histogram import (
     quantile_bound_ms,
 )
 from manager.rollouts.analysis.core.statuses import MARGINS, STICKY_MARGIN
-from skep.api.types.gateway import RequestCount, StatusClass
+from skep.api.types.networking.gateway import RequestCount, StatusClass
 
 MIN_RESPONSES: Final = 5
 """The smallest sample that describes the latency or the statuses of a side."""

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import accumulate, zip_longest
 
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 
 def compute_increase(count: RequestCount, earlier: RequestCount) -> RequestCount:

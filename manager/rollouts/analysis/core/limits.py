@@ -24,7 +24,7 @@ from skep.api.labels.table.rollout_requests import (
     ROLLOUT_WARM_UP,
     LatencyLimit,
 )
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 _PERCENT: Final = 100
 _MIN_BAD_REQUESTS: Final = 3

@@ -18,7 +18,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from manager.rollouts.analysis.core.evidence import THRESHOLD, EValue
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 _USER_MAX_GAIN: Final = 1.0
 

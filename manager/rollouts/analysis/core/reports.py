@@ -20,7 +20,7 @@ from skep.api.behavior_changes.v0_6 import NEW_STICKY_USERS
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, ROLLOUT_COMPARE
-from skep.api.types.gateway import GatewayReport, SideRequestCount
+from skep.api.types.networking.gateway import GatewayReport, SideRequestCount
 
 
 class NodeCounts(NamedTuple):

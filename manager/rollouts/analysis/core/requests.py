@@ -29,7 +29,7 @@ from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.traffic import current_period, is_period_of
 from manager.state.objects.rollout import FULL_SHARE, Rollout
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, STATUSES, is_sticky
-from skep.api.types.gateway import RequestCount, SideRequestCount
+from skep.api.types.networking.gateway import RequestCount, SideRequestCount
 from skep.process.times import SECOND_NS
 
 _ZERO_COUNT: Final = RequestCount()

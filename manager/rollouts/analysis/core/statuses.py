@@ -14,7 +14,7 @@ from manager.rollouts.analysis.core.comparison import to_check_state
 from manager.rollouts.analysis.core.pairing import Hits, PairedBatch, PairedTest
 from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.labels.table.rollout_requests import STATUSES
-from skep.api.types.gateway import RequestCount, StatusClass
+from skep.api.types.networking.gateway import RequestCount, StatusClass
 from skep.process.times import SECOND_NS
 
 MARGINS: Final = {

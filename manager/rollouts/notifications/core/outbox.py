@@ -20,7 +20,7 @@ from manager.state.queries.private_texts import collect_private_texts
 from manager.state.queries.releases import find_release
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER, Receiver
 from skep.api.private_texts import hide_quotes
-from skep.api.types.rollouts import RolloutResult
+from skep.api.types.deploys.rollouts import RolloutResult
 
 
 @dataclass(frozen=True, kw_only=True)

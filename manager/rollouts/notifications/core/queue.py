@@ -23,8 +23,8 @@ from manager.state.queries.rollouts import has_progressed, is_halted
 from skep.api.behavior_changes.v0_6 import NOTIFIED_WAITS
 from skep.api.labels.table.notifications import ROLLOUT_RECEIVER
 from skep.api.reasons.updates import RolloutReason
-from skep.api.types.releases import StackRelease
-from skep.api.types.rollouts import RolloutResult, RolloutSide
+from skep.api.types.deploys.releases import StackRelease
+from skep.api.types.deploys.rollouts import RolloutResult, RolloutSide
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
 

@@ -9,8 +9,8 @@ from itertools import accumulate, zip_longest
 from msgspec import Struct
 
 from manager.rollouts.analysis.core.histogram import interpolate_quantile_ms
-from skep.api.types.gateway import RequestCount
-from skep.api.types.rollouts import RolloutSeries, SideSeries
+from skep.api.types.deploys.rollouts import RolloutSeries, SideSeries
+from skep.api.types.networking.gateway import RequestCount
 
 
 class Traffic(Struct, frozen=True, gc=False):

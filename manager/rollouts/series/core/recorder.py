@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from manager.rollouts.series.core.intervals import Interval, Traffic, build_series
-from skep.api.types.rollouts import RolloutSeries
+from skep.api.types.deploys.rollouts import RolloutSeries
 
 SAMPLE_INTERVAL_S: Final = 2.0
 MAX_POINTS: Final = 300

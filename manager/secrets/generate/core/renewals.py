@@ -23,8 +23,8 @@ from manager.state.queries.secret_versions import (
 )
 from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.process.times import MINUTE_NS
 
 _FAILURE_DELAY_NS: Final = MINUTE_NS

@@ -19,7 +19,7 @@ from skep.api.env_files import MAX_VARIABLES, format_env_secret
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.secrets import SEALED, SealedForm
 from skep.api.sealed_values import has_sealed_value, parse_sealed_value
-from skep.api.types.sealed_secrets import WHOLE_FILE, SealedSecret
+from skep.api.types.deploys.sealed_secrets import WHOLE_FILE, SealedSecret
 from skep.api.types.secrets import SecretSpec
 
 _MAX_FILE_NAME_LENGTH: Final = 200

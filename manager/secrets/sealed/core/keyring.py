@@ -11,7 +11,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.sealing_key import SealingKey
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.sealed_secrets import SealingKeyState
+from skep.api.types.deploys.sealed_secrets import SealingKeyState
 
 
 def find_active_key(state: View | Transaction) -> SealingKey | None:

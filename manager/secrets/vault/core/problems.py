@@ -19,9 +19,9 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.queries.secret_versions import list_versions
 from skep.api.labels.table.vault import VAULT_MODE, VAULT_PATH
-from skep.api.types.contents import Cause
-from skep.api.types.overview import Finding
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.monitoring.overview import Finding
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.vault.core.sources import DRIVER
 
 SERVER_PROBLEM_ID: Final = DRIVER

@@ -10,7 +10,7 @@ from skep.api.access.fields.rules import require_if
 from skep.api.access.rights import Requirement
 from skep.api.errors import InvalidArgument
 from skep.api.mount_targets import clean_target, is_runtime_target
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.containers import BindOptions, Mount, TmpfsOptions, VolumeDriverConfig
 
 _READ_ONLY_SUFFIX: Final = ":ro"

@@ -7,7 +7,7 @@ from typing import Final
 
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.networks import IPAM, IPAMConfig, NetworkConfigReference, NetworkCreateRequest
 
 _HOST_NETWORKING: Final = Entitlement.HOST_NETWORKING

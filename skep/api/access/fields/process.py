@@ -8,7 +8,7 @@ from typing import Final
 
 from skep.api.access.fields.rules import require_if
 from skep.api.access.rights import Requirement
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.containers import LogConfig, Ulimit
 
 _DEFAULT_CAPABILITY_NAMES: Final = (

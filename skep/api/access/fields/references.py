@@ -13,7 +13,7 @@ from skep.api.labels.table.services import (
     VOLUME_COPY_OF,
     VOLUME_STAGING,
 )
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 ListedKind = Literal["network", "volume", "secret", "config"]
 """The kinds of objects that a scope can list by name."""

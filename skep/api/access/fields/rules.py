@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from skep.api.access.rights import Requirement
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.wire_version import get_field_default
 
 FieldRule = Entitlement | Callable[[Any, str], Iterable[Requirement]] | None

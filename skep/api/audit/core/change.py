@@ -12,7 +12,7 @@ from typing import Final
 from skep.api.access.request import Detail, ObjectChange, ObjectState
 from skep.api.access.rights import Requirement
 from skep.api.field_changes import diff_values
-from skep.api.types.stacks import FieldChange
+from skep.api.types.deploys.stacks import FieldChange
 
 CHANGE_KEYS: Final = ("changed", "references_added", "references_removed", "entitlements")
 """The keys of the list-valued details that describe a change."""

@@ -16,14 +16,14 @@ from msgspec import Struct
 from skep.api.access.operation import Operation
 from skep.api.access.request import Detail, Exchange
 from skep.api.ids import short_id
+from skep.api.types.cluster.runs import OneOffRequest
 from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.deploys.sealed_secrets import ResealRequest, SealRequest
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from skep.api.types.nodes import NodeSpec
-from skep.api.types.runs import OneOffRequest
-from skep.api.types.sealed_secrets import ResealRequest, SealRequest
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest
 
 Details = dict[str, Detail]
 

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from skep.api.stack_patterns import StackMap, covers_stack
-from skep.api.types.audit import AuditPage, AuditRecord
+from skep.api.types.auth.audit import AuditPage, AuditRecord
 
 FILTER_FIELDS: Final = {
     "user": "User",

@@ -31,7 +31,7 @@ from skep.api.audit.core.change import CHANGE_KEYS, summarize_changes
 from skep.api.audit.core.details import extract_details, find_labelled_stack, find_requested_name
 from skep.api.errors import PermissionDenied, SkepError
 from skep.api.ids import short_id
-from skep.api.types.audit import AuditRecord
+from skep.api.types.auth.audit import AuditRecord
 from skep.process.times import SECOND_NS, to_api_time
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})

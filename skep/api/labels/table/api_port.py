@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.value_types import MAX_PORT, integer, match, sequence, switch
-from skep.api.types.api_port import DEFAULT_API_PORT, normalize_server_name
+from skep.api.types.auth.api_port import DEFAULT_API_PORT, normalize_server_name
 
 TLS_SETTINGS: Final = Topic(
     "TLS port settings", "guides/use-a-laptop.md#open-the-tls-port", "skep.tls."

@@ -19,7 +19,12 @@ from skep.api.labels.value_types import (
     integer,
     sequence,
 )
-from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_HTTP_PORTS, HostRule, TaskProtocol
+from skep.api.types.networking.gateway import (
+    MAX_HOSTS_PER_LABEL,
+    MAX_HTTP_PORTS,
+    HostRule,
+    TaskProtocol,
+)
 
 T = TypeVar("T")
 

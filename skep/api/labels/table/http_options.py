@@ -22,8 +22,8 @@ from skep.api.labels.value_types import (
     sequence,
     text,
 )
-from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, HostRule
-from skep.api.types.http_options import HEADER_NAME_PATTERN, RateLimit
+from skep.api.types.networking.gateway import MAX_HOSTS_PER_LABEL, HostRule
+from skep.api.types.networking.http_options import HEADER_NAME_PATTERN, RateLimit
 from skep.process.times import DAY_NS, SECOND_NS
 
 HTTP_OPTIONS: Final = Topic("HTTP options", "reference/gateway-options.md")

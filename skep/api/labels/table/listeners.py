@@ -7,7 +7,7 @@ from typing import Final
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TRUSTED_PROXIES
 from skep.api.labels.value_types import MAX_PORT, ValueType, integer, match, sequence
-from skep.api.types.gateway import HTTPS_PORT
+from skep.api.types.networking.gateway import HTTPS_PORT
 
 LISTENERS: Final = Topic(
     "gateway settings", "reference/proxies.md#a-load-balancer-in-front", "skep.gateway."

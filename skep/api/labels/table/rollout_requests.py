@@ -25,7 +25,7 @@ from skep.api.labels.value_types import (
     respell_switch,
     sequence,
 )
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestField
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestField
 
 ERRORS, LATENCY, STATUSES = "errors", "latency", "statuses"
 STICKY_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True)

@@ -22,7 +22,7 @@ from skep.api.labels.value_types import (
     parse_duration,
     sequence,
 )
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 ROLLOUTS: Final = Topic("rollouts", "reference/rollouts.md", "skep.rollout.")
 AUTOMATIC_ROLLBACKS: Final = Topic("automatic rollbacks", "reference/stacks.md")

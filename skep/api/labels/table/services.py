@@ -24,9 +24,9 @@ from skep.api.labels.value_types import (
     text,
 )
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import VolumeUse
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import UpdateOrder
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RestartCondition
 
 SCHEDULES: Final = Topic("scheduled jobs", "reference/services.md#jobs", "skep.schedule.")

@@ -6,7 +6,7 @@ from typing import Final
 
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.value_types import MAX_PORT, duration, integer, match, or_off, switch
-from skep.api.types.wireguard import DEFAULT_WIREGUARD_PORT
+from skep.api.types.networking.wireguard import DEFAULT_WIREGUARD_PORT
 
 WIREGUARD_SETTINGS: Final = Topic("WireGuard settings", "reference/wireguard.md", "skep.wireguard.")
 

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from skep.api.types.stack_builds import BuildFailed, StepOutput, StepState
+from skep.api.types.deploys.stack_builds import BuildFailed, StepOutput, StepState
 
 _TAIL_BYTES: Final = 16 << 10
 _TAIL_LINES: Final = 40

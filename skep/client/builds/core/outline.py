@@ -14,8 +14,8 @@ from typing import Final
 
 from skep.api.databases import is_database_server
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.stack_builds import BuildSettings
+from skep.api.types.deploys.stack_builds import BuildSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.client.compose.core.build_schema import IMAGE_SCHEME
 
 _BACKTICK_DIRECTIVE: Final = re.compile(

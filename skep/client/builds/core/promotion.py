@@ -13,10 +13,14 @@ from skep.api.errors import Conflict
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.labels.table.services import BUILT_FROM, BUILT_WITH, SCHEDULE
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.promotion import PromotedImage, ReleasedImage, RunningRelease
+from skep.api.types.deploys.promotion import PromotedImage, ReleasedImage, RunningRelease
+from skep.api.types.deploys.stack_builds import (
+    PROMOTED_PREFIX,
+    UNKNOWN_SOURCE,
+    list_differing_settings,
+)
+from skep.api.types.deploys.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import PROMOTED_PREFIX, UNKNOWN_SOURCE, list_differing_settings
-from skep.api.types.stacks import DIRTY_SUFFIX, IMAGE_LABEL, StackSpec
 from skep.api.types.tasks import Placement
 
 _SHORT_COMMIT_LENGTH: Final = 7

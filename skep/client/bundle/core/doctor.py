@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from skep.api.types.diagnostics import NodeDiagnostics
+from skep.api.types.monitoring.diagnostics import NodeDiagnostics
 from skep.client.core.diagnosis import (
     SwarmInfoView,
     diagnose_certificate,

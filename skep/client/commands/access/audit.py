@@ -7,7 +7,7 @@ import shlex
 from typing import get_args
 
 from skep.api.access.operation import Action, Resource
-from skep.api.types.audit import MAX_RECORDS, RESULTS, AuditPage, AuditRecord
+from skep.api.types.auth.audit import MAX_RECORDS, RESULTS, AuditPage, AuditRecord
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.output.formats import add_format_flags, print_listing

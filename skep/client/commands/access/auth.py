@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from skep.api.types.access import AccessDecision, WhoAmI
+from skep.api.types.auth.access import AccessDecision, WhoAmI
 from skep.client.command import Command
 from skep.client.commands.access.policy import GRANT_HEADINGS, add_entitlement_flag, format_grant
 from skep.client.connection.api_client import connect

@@ -7,7 +7,7 @@ import json
 from collections.abc import Sequence
 from functools import partial
 
-from skep.api.types.identity import SigningKeyState, SigningKeyStatus
+from skep.api.types.auth.identity import SigningKeyState, SigningKeyStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.output.formats import add_format_flags, print_listing

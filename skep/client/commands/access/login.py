@@ -16,13 +16,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, NotFound, SkepError
-from skep.api.types.logins import (
+from skep.api.types.auth.logins import (
     AccessChangeResponse,
     CertificateRequest,
     LoginResponse,
     TokenLoginRequest,
 )
-from skep.api.types.providers import LoginProvider
+from skep.api.types.auth.providers import LoginProvider
 from skep.client.command import Command, UsageError
 from skep.client.connection.api_client import ApiClient, ErrorResponse
 from skep.client.connection.pinning import parse_fingerprint

@@ -8,7 +8,14 @@ from collections.abc import Iterator
 from functools import partial
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import AccessChange, AccessPolicy, Entitlement, Grant, Quota, ScopeStatus
+from skep.api.types.auth.access import (
+    AccessChange,
+    AccessPolicy,
+    Entitlement,
+    Grant,
+    Quota,
+    ScopeStatus,
+)
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.output.formats import add_format_flags, print_listing, print_object

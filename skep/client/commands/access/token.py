@@ -5,7 +5,12 @@ from __future__ import annotations
 import argparse
 
 from skep.api.ids import short_id
-from skep.api.types.logins import AccessChangeResponse, CredentialStatus, TokenResponse, TokenSpec
+from skep.api.types.auth.logins import (
+    AccessChangeResponse,
+    CredentialStatus,
+    TokenResponse,
+    TokenSpec,
+)
 from skep.client.command import Command, UsageError
 from skep.client.commands.access.policy import add_force_flag
 from skep.client.connection.api_client import connect

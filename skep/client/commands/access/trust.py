@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from skep.api.types.trust import ImageVerdict, Signer, TrustPolicy, TrustPolicyResponse
+from skep.api.types.distribution.trust import ImageVerdict, Signer, TrustPolicy, TrustPolicyResponse
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.credentials import find_registry_auth

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from functools import partial
 
-from skep.api.types.logins import AccessChangeResponse, GroupChange, UserSpec, UserStatus
+from skep.api.types.auth.logins import AccessChangeResponse, GroupChange, UserSpec, UserStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.access.policy import add_force_flag
 from skep.client.connection.api_client import api_path, connect

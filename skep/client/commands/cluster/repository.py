@@ -12,7 +12,7 @@ from typing import Any
 
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE, parse_repository
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
-from skep.api.types.cluster_backups import (
+from skep.api.types.data.cluster_backups import (
     BackupChoice,
     ClusterBackupRequest,
     ReplacementResponse,
@@ -20,7 +20,7 @@ from skep.api.types.cluster_backups import (
     RestoredCluster,
     RestoreEvent,
 )
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 from skep.client.command import UsageError
 from skep.client.commands.volumes.operations import follow_operations
 from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, ApiClient, ErrorResponse, connect

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from skep.api.access.credentials import get_token_fingerprint
 from skep.api.errors import Conflict, Forbidden, NotFound, SkepError
 from skep.api.labels.table.api_port import TLS, TLS_DASHBOARD, TLS_NAMES, TLS_PORT, TLS_WORKERS
-from skep.api.types.access import AccessDecision
-from skep.api.types.api_port import STATUS_PATH, ApiPortState, ApiPortStatus
+from skep.api.types.auth.access import AccessDecision
+from skep.api.types.auth.api_port import STATUS_PATH, ApiPortState, ApiPortStatus
 from skep.client.api_port.first_admin import create_admin
 from skep.client.api_port.settings import (
     DEFAULT_TIMEOUT_S,

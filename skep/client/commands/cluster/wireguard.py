@@ -9,9 +9,9 @@ from datetime import datetime
 
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.wireguard import WIREGUARD_PORT
-from skep.api.types.overview import FindingLevel
-from skep.api.types.wireguard import WireGuardPhase
-from skep.api.types.wireguard_status import WireGuardNodeStatus, WireGuardStatus
+from skep.api.types.monitoring.overview import FindingLevel
+from skep.api.types.networking.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard_status import WireGuardNodeStatus, WireGuardStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.node import fetch_node_problems

@@ -8,7 +8,7 @@ from datetime import datetime
 
 from skep.api.errors import Unavailable
 from skep.api.ids import short_id
-from skep.api.types.traffic import GatewayLogEntry
+from skep.api.types.monitoring.traffic import GatewayLogEntry
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode

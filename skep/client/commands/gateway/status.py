@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from skep.api.types.gateway import GatewayStatus, RouteStatus
+from skep.api.types.networking.gateway import GatewayStatus, RouteStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode

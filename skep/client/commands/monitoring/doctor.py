@@ -14,8 +14,8 @@ from msgspec import Struct
 from skep.api.behavior_changes.v0_3 import DOCTOR_EXPIRY
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason, parse_error_message
-from skep.api.types.gateway import GatewayStatus
-from skep.api.types.overview import Finding, FindingLevel, Overview
+from skep.api.types.monitoring.overview import Finding, FindingLevel, Overview
+from skep.api.types.networking.gateway import GatewayStatus
 from skep.client.command import Command, UsageError
 from skep.client.command_table import has_node_code, import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect

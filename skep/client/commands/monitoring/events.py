@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.cluster_events import BOOKMARK, GAP, KEEPALIVE_S, ClusterEvent
+from skep.api.types.monitoring.cluster_events import BOOKMARK, GAP, KEEPALIVE_S, ClusterEvent
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.filters import add_filter_flag, group_filters

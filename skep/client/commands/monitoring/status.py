@@ -19,14 +19,14 @@ from skep.api.behavior_changes.v0_4 import FINDING_DETAILS
 from skep.api.behavior_changes.v0_5 import UNKNOWN_STATUS
 from skep.api.errors import SkepError
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.overview import (
+from skep.api.types.monitoring.overview import (
     MANAGER_SILENT,
     MAX_NAMED_FINDINGS,
     Finding,
     Overview,
     StatusCheckState,
 )
-from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
 from skep.client.connection.node import (

@@ -12,7 +12,7 @@ from skep.api.behavior_changes.v0_4 import TOP_TRAFFIC
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.reasons.errors import ErrorReason, parse_error_message
-from skep.api.types.cluster_stats import (
+from skep.api.types.monitoring.cluster_stats import (
     MAX_DAY_PAGE_SIZE,
     MAX_HISTORY_PAGE_SIZE,
     MAX_HISTORY_S,

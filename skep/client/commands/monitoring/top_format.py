@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from skep.api.ids import short_id
-from skep.api.types.cluster_stats import (
+from skep.api.types.monitoring.cluster_stats import (
     NodeStats,
     ResourceUsage,
     ServiceStats,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from skep.api.ids import short_id
-from skep.api.types.cluster_stats import ServiceStats, TaskStats
-from skep.api.types.traffic import TrafficHistory, TrafficStats
+from skep.api.types.monitoring.cluster_stats import ServiceStats, TaskStats
+from skep.api.types.monitoring.traffic import TrafficHistory, TrafficStats
 from skep.client.output.graphs import draw_graph, find_peak
 from skep.client.output.tables import format_table
 from skep.client.output.terminal import colored

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, PermissionDenied, Unsupported
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.access import AccessDecision
-from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
-from skep.api.types.machines import REMOVING_LABEL
+from skep.api.types.auth.access import AccessDecision
+from skep.api.types.cluster.drain_plans import DrainAction, DrainMove, DrainPlan
+from skep.api.types.cluster.machines import REMOVING_LABEL
+from skep.api.types.data.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, NodeAvailability
-from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
 from skep.client.commands.volumes.move import start_moves
 from skep.client.commands.volumes.operations import follow_operations

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import UNSET
 
 from skep.api.errors import Conflict
-from skep.api.types.restores import RESPONSE_TIMEOUT_S, RecoveryPlan, RecoveryRequest
+from skep.api.types.data.restores import RESPONSE_TIMEOUT_S, RecoveryPlan, RecoveryRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.cluster.repository import replace_former_nodes
 from skep.client.commands.volumes.operations import add_follow_flags

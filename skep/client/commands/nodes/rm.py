@@ -10,9 +10,9 @@ from http import HTTPStatus
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, SkepError
-from skep.api.types.machines import REMOVING_LABEL
+from skep.api.types.cluster.machines import REMOVING_LABEL
+from skep.api.types.data.volume_operations import MoveRequest
 from skep.api.types.nodes import DrainRequest, DrainStatus, Node, NodeRole, NodeState
-from skep.api.types.volume_operations import MoveRequest
 from skep.client.command import Command
 from skep.client.commands.nodes.drain import check_may_drain, start_drain, wait_for_drains
 from skep.client.commands.volumes.move import start_moves

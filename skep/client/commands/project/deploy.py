@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.command import Command
 from skep.client.commands.project.environments import select_environment
 from skep.client.commands.project.lookup import (

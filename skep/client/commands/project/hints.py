@@ -9,7 +9,7 @@ from http import HTTPStatus
 
 from skep.api.behavior_changes.v0_5 import PROJECT_HINTS
 from skep.api.errors import SkepError
-from skep.api.types.volume_listing import VolumeListing
+from skep.api.types.data.volume_listing import VolumeListing
 from skep.client.commands.project.lookup import (
     fetch_stack,
     find_optional_project,

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.command_line import find_command
 from skep.client.command_table import load_command
 from skep.client.commands.project.environments import (

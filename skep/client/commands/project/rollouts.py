@@ -7,8 +7,8 @@ import time
 from collections.abc import Sequence
 
 from skep.api.errors import Conflict
-from skep.api.types.rollouts import RolloutStatus
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.rollouts import RolloutStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import require_service
 from skep.client.commands.project.verb import add_project_flags, open_stack

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from skep.api.errors import NotFound, SkepError
 from skep.api.stack_patterns import matches_stack
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.monitoring import status as cluster_status
 from skep.client.commands.project.environments import find_environments, get_environment_name

@@ -14,8 +14,8 @@ from http import HTTPStatus
 
 from skep.api.behavior_changes.v0_5 import PROJECT_NAMES
 from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.deploys.stacks import StackStatus
 from skep.api.types.services import Service
-from skep.api.types.stacks import StackStatus
 from skep.client.commands.project.environments import find_environments
 from skep.client.commands.project.lookup import (
     fetch_stack,

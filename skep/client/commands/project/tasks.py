@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_6 import RUNNING_TASKS_IN_PS
-from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.deploys.rollouts import RolloutStatus
+from skep.api.types.monitoring.summaries import SummaryPage, TaskSummary
 from skep.api.types.services import Service
-from skep.api.types.summaries import SummaryPage, TaskSummary
 from skep.client.command import Command
 from skep.client.commands.listings import STACK_PS, add_task_flags, fetch_stack_tasks, print_tasks
 from skep.client.commands.project.lookup import find_service, require_service

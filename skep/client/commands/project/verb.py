@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.command import UsageError
 from skep.client.commands.project.lookup import (
     add_stack_flag,

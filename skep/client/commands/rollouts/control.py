@@ -6,7 +6,7 @@ import argparse
 from functools import partial
 
 from skep.api.behavior_changes.v0_3 import HISTORIES, ROLLOUT_STATUS
-from skep.api.types.rollouts import RolloutResult, RolloutStatus
+from skep.api.types.deploys.rollouts import RolloutResult, RolloutStatus
 from skep.client.command import Command
 from skep.client.commands.rollouts.format import format_metrics, format_result, format_summary
 from skep.client.commands.rollouts.watch import (

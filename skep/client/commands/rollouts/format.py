@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
-from skep.api.types.releases import StackRelease
-from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
+from skep.api.types.deploys.releases import StackRelease
+from skep.api.types.deploys.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
 from skep.client.output.tables import format_table
 from skep.client.times import format_time
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.deploys.rollouts import RolloutStatus
 from skep.api.types.services import Service, UpdateState, UpdateStatus
 from skep.api.types.tasks import Task, TaskState
 from skep.client.commands.rollouts.format import format_metrics, format_state, format_summary

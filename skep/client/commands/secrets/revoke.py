@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from skep.api.types.contents import RevokeRequest, RevokeResponse
+from skep.api.types.deploys.contents import RevokeRequest, RevokeResponse
 from skep.client.command import Command
 from skep.client.commands.project.hints import with_name_hint
 from skep.client.commands.secrets.rotate import parse_version

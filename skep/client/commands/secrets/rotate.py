@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_3 import ROTATION_WAITS
 from skep.api.errors import InvalidArgument
-from skep.api.types.contents import (
+from skep.api.types.deploys.contents import (
     ContentVersion,
     PlannedUpdate,
     RollbackRequest,

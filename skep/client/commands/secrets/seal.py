@@ -15,7 +15,12 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.env_files import is_variable_name, parse_env_secret
 from skep.api.errors import InvalidArgument
 from skep.api.labels.secret_variables import to_variable_value
-from skep.api.types.sealed_secrets import WHOLE_FILE, ResealRequest, SealRequest, SealResponse
+from skep.api.types.deploys.sealed_secrets import (
+    WHOLE_FILE,
+    ResealRequest,
+    SealRequest,
+    SealResponse,
+)
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.environments import add_environment_flag
 from skep.client.commands.secrets.prompt import prompt_for_value

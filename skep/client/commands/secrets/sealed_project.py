@@ -12,7 +12,7 @@ from pathlib import Path, PurePath
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.sealed_values import parse_sealed_value
 from skep.api.stack_patterns import is_stack_pattern
-from skep.api.types.sealed_secrets import SealedSecret
+from skep.api.types.deploys.sealed_secrets import SealedSecret
 from skep.client.commands.project.environments import open_project_files, select_environment
 from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.sealed_files import iter_sealed_lines, put_sealed_values, put_source

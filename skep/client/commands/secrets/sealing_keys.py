@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from skep.api.errors import SkepError
-from skep.api.types.sealed_secrets import SealingKeyStatus
+from skep.api.types.deploys.sealed_secrets import SealingKeyStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
 from skep.client.output.formats import add_format_flags, print_listing

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from skep.api.ids import short_id
-from skep.api.types.contents import Cause, HistoryEntry, VersionUse
+from skep.api.types.deploys.contents import Cause, HistoryEntry, VersionUse
 from skep.client.command import Command
 from skep.client.commands.project.hints import with_name_hint
 from skep.client.connection.api_client import api_path, connect

@@ -12,7 +12,7 @@ from functools import partial
 from skep.api.behavior_changes.v0_4 import ROTATION_GATES
 from skep.api.behavior_changes.v0_6 import JUDGED_ROTATIONS
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.contents import (
+from skep.api.types.deploys.contents import (
     RotateResponse,
     RotationErrors,
     RotationState,

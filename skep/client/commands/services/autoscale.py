@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Iterator
 from functools import partial
 
-from skep.api.types.autoscale import AutoscalerStatus, MetricStatus, format_load
+from skep.api.types.cluster.autoscale import AutoscalerStatus, MetricStatus, format_load
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
 from skep.client.output.formats import add_format_flags, print_listing, print_object

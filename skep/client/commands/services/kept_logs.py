@@ -7,7 +7,7 @@ import sys
 
 from skep.api.errors import NotFound, Unavailable
 from skep.api.ids import short_id
-from skep.api.types.kept_logs import KeptLog, KeptLogSummary
+from skep.api.types.monitoring.kept_logs import KeptLog, KeptLogSummary
 from skep.client.command import Command, UsageError
 from skep.client.commands.image import describe_failures
 from skep.client.commands.monitoring.top_format import format_bytes

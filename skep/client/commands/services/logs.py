@@ -11,7 +11,7 @@ from typing import TypeVar
 from skep.api.errors import NotFound
 from skep.api.ids import short_id
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.logs import StackLogLine
+from skep.api.types.monitoring.logs import StackLogLine
 from skep.api.types.services import Service
 from skep.api.types.tasks import Task, TaskSpec
 from skep.client.command import Command, UsageError

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from skep.api.behavior_changes.v0_3 import HISTORIES
 from skep.api.labels.table.services import SCHEDULE, SCHEDULE_TIMEZONE
-from skep.api.types.revisions import ServiceRevision
+from skep.api.types.deploys.revisions import ServiceRevision
 from skep.api.types.services import Service, ServiceUpdateResponse
 from skep.client.command import Command
 from skep.client.commands.rollouts.watch import add_wait_flags, is_waiting, watch_rollback

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 
-from skep.api.types.runs import OneOffRequest
+from skep.api.types.cluster.runs import OneOffRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.lookup import add_stack_flag
 from skep.client.commands.project.targets import resolve_target

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from skep.api.errors import SkepError
-from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
 from skep.client.commands.project.environments import (
     add_environment_flag,

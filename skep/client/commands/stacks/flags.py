@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
-from skep.api.types.stacks import DEFAULT_DEADLINE_NS, MAX_MESSAGE_LENGTH
+from skep.api.types.deploys.stacks import DEFAULT_DEADLINE_NS, MAX_MESSAGE_LENGTH
 from skep.client.command import UsageError
 from skep.client.commands.project.environments import (
     add_data_flag,

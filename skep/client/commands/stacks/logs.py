@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from skep.api.errors import SkepError, Unavailable
 from skep.api.ids import short_id
-from skep.api.types.logs import StackLogLine
+from skep.api.types.monitoring.logs import StackLogLine
 from skep.client.command import Command, UsageError
 from skep.client.commands.stacks.flags import add_stack_argument
 from skep.client.connection.api_client import ApiClient, api_path, connect

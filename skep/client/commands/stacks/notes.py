@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     DIRTY_SUFFIX,
     StackHistoryEntry,
 )

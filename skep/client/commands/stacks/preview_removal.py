@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from skep.api.types.environments import PreviewRemoval
-from skep.api.types.stacks import StackSettings, StackStatus
+from skep.api.types.deploys.environments import PreviewRemoval
+from skep.api.types.deploys.stacks import StackSettings, StackStatus
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.objects import fetch_if_allowed
 from skep.client.output.progress import Progress

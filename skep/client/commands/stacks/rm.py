@@ -10,10 +10,10 @@ from typing import Any
 
 from skep.api.errors import Conflict, SkepError, strip_rpc_prefix
 from skep.api.labels.replication import has_role_probe
-from skep.api.types.claims import ClaimStatus
-from skep.api.types.service_volumes import ServiceVolumes
+from skep.api.types.data.claims import ClaimStatus
+from skep.api.types.data.service_volumes import ServiceVolumes
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackSettings, StackStatus
 from skep.api.types.services import Service
-from skep.api.types.stacks import NAMESPACE_LABEL, StackSettings, StackStatus
 from skep.api.types.tasks import Task
 from skep.client.command import Command, UsageError
 from skep.client.commands.project.environments import (

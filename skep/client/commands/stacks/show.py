@@ -8,8 +8,8 @@ from functools import partial
 
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS, STATUS_OF_FAILED_STACKS
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
-from skep.api.types.releases import build_release
-from skep.api.types.stacks import (
+from skep.api.types.deploys.releases import build_release
+from skep.api.types.deploys.stacks import (
     DeployState,
     StackHistoryEntry,
     StackServiceStatus,

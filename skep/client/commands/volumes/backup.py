@@ -5,14 +5,14 @@ from __future__ import annotations
 import argparse
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.backups import (
+from skep.api.types.data.backups import (
     BackupRequest,
     CheckRequest,
     ResetRequest,
     ResetResponse,
     TrialRequest,
 )
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 from skep.client.command import Command
 from skep.client.commands.project.hints import with_volume_hint
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations

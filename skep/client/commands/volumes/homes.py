@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_6 import GROUPS_AS_ONE_VOLUME
-from skep.api.types.claims import WARNING_HEADER, ClaimState, ClaimStatus
+from skep.api.types.data.claims import WARNING_HEADER, ClaimState, ClaimStatus
 from skep.client.command import Command
 from skep.client.commands.volumes.listing import add_members_flag, wants_groups
 from skep.client.connection.api_client import ApiClient, api_path, connect

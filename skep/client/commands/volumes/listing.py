@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from skep.api.behavior_changes.v0_5_data import TRIAL_RESTORES
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.labels.value_types import parse_duration
-from skep.api.types.volume_listing import (
+from skep.api.types.data.volume_listing import (
     CopyOutcome,
     CopyPruneRequest,
     ListedCopy,

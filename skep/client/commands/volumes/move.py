@@ -6,7 +6,7 @@ import argparse
 
 from skep.api.errors import Unsupported
 from skep.api.reasons.errors import ErrorReason
-from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
+from skep.api.types.data.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
 from skep.client.commands.project.hints import with_volume_hint
 from skep.client.commands.volumes.operations import add_follow_flags, follow_operations

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Sequence
 from functools import partial
 
-from skep.api.types.volume_operations import (
+from skep.api.types.data.volume_operations import (
     VolumeOperationKind,
     VolumeOperationPhase,
     VolumeOperationStatus,

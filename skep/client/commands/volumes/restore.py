@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from skep.api.progress import human_size
-from skep.api.types.restores import (
+from skep.api.types.data.restores import (
     RESPONSE_TIMEOUT_S,
     PlannedVolume,
     RestorePlan,
@@ -15,7 +15,7 @@ from skep.api.types.restores import (
     SnapshotStatus,
     VolumeRestoreRequest,
 )
-from skep.api.types.volume_operations import (
+from skep.api.types.data.volume_operations import (
     VolumeOperationKind,
     VolumeOperationPhase,
     VolumeOperationStatus,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from skep.api.types.volume_listing import VolumeRemoval, VolumeRemoveRequest
+from skep.api.types.data.volume_listing import VolumeRemoval, VolumeRemoveRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.monitoring.top_format import format_bytes
 from skep.client.commands.project.hints import with_volume_hint

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from skep.api.types.restores import (
+from skep.api.types.data.restores import (
     RESPONSE_TIMEOUT_S,
     SelectedSnapshots,
     SnapshotSelection,

@@ -21,8 +21,8 @@ from pathlib import PurePath
 from typing import Final
 
 from skep.api.derived_names import derive_name
-from skep.api.types.hazards import HazardKind
-from skep.api.types.stacks import StackProject
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import StackProject
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.project_files import (
     MAX_STACK_BYTES,

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import structs
 
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.stack_builds import MAIN_CONTEXT, MAX_SECRET_BYTES, BuildSettings
+from skep.api.types.deploys.stack_builds import MAIN_CONTEXT, MAX_SECRET_BYTES, BuildSettings
 from skep.client.compose.core.build_schema import IMAGE_SCHEME, SERVICE_SCHEME, is_url
 from skep.client.compose.core.build_settings import digest_build_settings
 from skep.client.compose.core.namespace import Namespace

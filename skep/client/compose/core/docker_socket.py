@@ -18,8 +18,8 @@ from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.labels.table.services import SAME_NODE, STATEFUL
 from skep.api.mount_targets import clean_target
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import StackDefaults, StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults, StackSpec
 from skep.api.types.tasks import Placement
 from skep.client.compose.core.report import Report
 

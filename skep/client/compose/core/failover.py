@@ -18,8 +18,8 @@ from skep.api.labels.table.replication import (
     REPLICATION_SYNCED,
 )
 from skep.api.labels.table.services import STATEFUL, VOLUME_USE
-from skep.api.types.claims import VolumeUse
-from skep.api.types.stack_builds import MAIN_CONTEXT, BuildSettings
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.deploys.stack_builds import MAIN_CONTEXT, BuildSettings
 from skep.client.compose.core.build_schema import SERVICE_SCHEME
 from skep.client.compose.core.builds import BuildDefinition, ServiceBuild, derive_repository
 from skep.client.compose.core.failover_conflicts import (

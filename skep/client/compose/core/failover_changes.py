@@ -7,7 +7,7 @@ from typing import Final
 
 from skep.api.labels.table.databases import FAILOVER
 from skep.api.labels.table.services import BUILD_RECORD_KEYS
-from skep.api.types.stacks import FieldChange
+from skep.api.types.deploys.stacks import FieldChange
 from skep.client.compose.core.failover import (
     DATA_SUFFIX,
     MEMBER_LABELS,

@@ -18,8 +18,8 @@ from skep.api.labels.table.replication import REPLICATION
 from skep.api.labels.table.services import SAME_NODE, STATEFUL, VOLUME_USE
 from skep.api.mount_targets import is_system_path
 from skep.api.references import InvalidReference, parse_normalized
-from skep.api.types.claims import VolumeUse
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.claims import VolumeUse
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import Location
 from skep.client.compose.core.values import Section

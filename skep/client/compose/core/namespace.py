@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from skep.api.derived_names import derive_name
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.client.compose.core.report import Location, Report
 from skep.client.compose.core.values import Section
 

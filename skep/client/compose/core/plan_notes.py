@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import PurePath
 
 from skep.api.labels.table.services import CLEANS_DATA, STATEFUL
+from skep.api.types.deploys.stacks import StackSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.values import Section
 

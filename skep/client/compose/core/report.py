@@ -13,8 +13,8 @@ from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.plan_notes import PlanNote
+from skep.api.types.deploys.hazards import Hazard, HazardKind
+from skep.api.types.deploys.plan_notes import PlanNote
 
 MAX_VALUES: Final = 200_000
 CHARACTERS_PER_VALUE: Final = 100  # a long string counts as several values

@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 
 from skep.api.errors import InvalidArgument
 from skep.api.sealed_values import parse_sealed_value
-from skep.api.types.sealed_secrets import WHOLE_FILE, SealedLine
+from skep.api.types.deploys.sealed_secrets import WHOLE_FILE, SealedLine
 from skep.client.compose.core.report import ComposeError, Location
 
 # A file that was joined from several can have a byte order mark in any line.

@@ -18,6 +18,7 @@ from skep.api.labels.table.services import CLEANS_DATA, DEPENDS_ON, MAY_EXIT
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
+from skep.api.types.deploys.stacks import IMAGE_LABEL
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import Driver
 from skep.api.types.resources import (
@@ -36,7 +37,6 @@ from skep.api.types.services import (
     ServiceSpec,
     UpdateConfig,
 )
-from skep.api.types.stacks import IMAGE_LABEL
 from skep.api.types.tasks import Placement, PlacementPreference, RestartPolicy, SpreadOver, TaskSpec
 from skep.client.compose.core import dependencies
 from skep.client.compose.core.container_spec import convert_container

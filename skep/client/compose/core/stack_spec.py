@@ -11,10 +11,10 @@ from typing import Final
 from msgspec import UNSET
 
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.deploys.stacks import StackSpec
 from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.dependencies import COMPLETE, is_active, resolve_dependencies
 from skep.client.compose.core.namespace import PREDEFINED_NETWORKS, Namespace
 from skep.client.compose.core.report import Report

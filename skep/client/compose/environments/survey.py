@@ -15,7 +15,7 @@ from functools import cache
 from typing import Final
 
 from skep.api.behavior_changes.v0_6 import OUTSIDE_SETTINGS
-from skep.api.types.stacks import StackDefaults, StackProject
+from skep.api.types.deploys.stacks import StackDefaults, StackProject
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.interpolation import overlay
 from skep.client.compose.core.label_blocks import apply_label_blocks

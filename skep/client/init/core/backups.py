@@ -8,7 +8,7 @@ from typing import Final
 from skep.api.databases import is_database, is_database_server
 from skep.api.labels.backups import select_backup_labels
 from skep.api.labels.table.services import VOLUME_USE
-from skep.api.types.claims import VolumeUse
+from skep.api.types.data.claims import VolumeUse
 from skep.client.compose.core.readers import LABEL_BLOCK
 from skep.client.compose.core.values import Section
 from skep.client.init.core.proposal import Proposal, ServiceImage, Topic, get_labels

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from skep.api.anonymous_volumes import SCRATCH_DIRECTORIES
 from skep.api.types.containers import ContainerSummary
-from skep.api.types.image_cleanup import ClusterImage, StoredImage
-from skep.api.types.node_volumes import VolumeStorage, classify_storage
-from skep.api.types.volume_listing import CopyOutcome, PrunedCopy
+from skep.api.types.data.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.data.volume_listing import CopyOutcome, PrunedCopy
+from skep.api.types.distribution.image_cleanup import ClusterImage, StoredImage
 from skep.api.types.volumes import Volume
 from skep.client.machines.core.record import Departure
 

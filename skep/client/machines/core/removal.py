@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from skep.api.labels.table.api_port import TLS
-from skep.api.types.claims import ClaimState, ClaimStatus
-from skep.api.types.image_cleanup import ClusterImage
+from skep.api.types.data.claims import ClaimState, ClaimStatus
+from skep.api.types.distribution.image_cleanup import ClusterImage
 from skep.api.types.nodes import DrainStatus, Node, NodeRole, NodeState, has_engine
 from skep.client.core.names import join_names
 from skep.client.machines.core.local_data import (

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from skep.api.types.claims import ClaimStatus
-from skep.api.types.drain_plans import DrainPlan
+from skep.api.types.cluster.drain_plans import DrainPlan
+from skep.api.types.data.claims import ClaimStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability, has_engine
-from skep.api.types.volume_operations import VolumeOperationStatus
 from skep.client.machines.core.local_data import (
     LocalData,
 )

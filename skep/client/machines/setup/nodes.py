@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from skep.api.errors import SkepError
+from skep.api.types.networking.wireguard_status import WireGuardStatus
 from skep.api.types.nodes import Node, NodeRole
-from skep.api.types.wireguard_status import WireGuardStatus
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.connection.node import fetch_node_problems
 from skep.client.machines.conditions import wait_until

@@ -10,9 +10,9 @@ from msgspec import Struct
 from skep.api.errors import SkepError
 from skep.api.labels.replication import has_role_probe
 from skep.api.reasons.errors import ErrorReason
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.nodes import Node
 from skep.api.types.services import Service, UpdateState
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import Task, TaskState
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.machines.locate import set_destination

@@ -21,7 +21,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 from cryptography.x509.verification import Criticality, ExtensionPolicy
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.trust import NotationSigner
+from skep.api.types.distribution.trust import NotationSigner
 from skep.signatures.core.decoding import X509_ERRORS, decode_certificate, find_extension
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.pem import read_der_blocks

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 from msgspec import Struct
 
-from skep.api.types.trust import NotationSigner
+from skep.api.types.distribution.trust import NotationSigner
 from skep.signatures.core.decoding import decode_certificate, decode_json
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.keys import CURVE_HASHES

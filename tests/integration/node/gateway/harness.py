@@ -19,7 +19,7 @@ from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.networks.adapters import netns
-from skep.api.types.gateway import HttpRoute, RequestCount, Side
+from skep.api.types.networking.gateway import HttpRoute, RequestCount, Side
 from skep.process.clock import SystemClock
 from tests.integration.node.network_harness import run
 from tests.support.waiting import until

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from base64 import b64encode
 
-from skep.api.types.http_options import HttpOptions, PasswordFile
+from skep.api.types.networking.http_options import HttpOptions, PasswordFile
 from tests.integration.node.gateway.harness import GATEWAY
 
 # Each user's password, and its hash from htpasswd or, for $1$, from openssl.

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from engine.gateway.access_log.reader import read_page
 from skep.api.gateway_logs import GatewayLogFilter, PageRequest
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 from tests.support.waiting import until
 
 

@@ -11,7 +11,7 @@ import pytest
 from aiohttp import ClientError
 
 from engine.gateway.core.reasons import REASONS
-from skep.api.types.gateway import HostRule, TaskProtocol
+from skep.api.types.networking.gateway import HostRule, TaskProtocol
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, raw_request
 from tests.integration.node.gateway.observations import read_entries, wait_for_entries
 from tests.support.waiting import until

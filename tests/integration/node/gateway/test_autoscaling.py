@@ -9,7 +9,7 @@ import pytest
 from engine.gateway.core.haproxy import rules
 from engine.gateway.core.haproxy.config import LOG
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
-from skep.api.types.gateway import HostRule, RequestField, ServiceRequests, Split
+from skep.api.types.networking.gateway import HostRule, RequestField, ServiceRequests, Split
 from tests.integration.node.gateway.departures import NOTICED_PROTOCOLS, wait_for_response
 from tests.integration.node.gateway.harness import GatewayHarness, raw_request
 from tests.support.waiting import until

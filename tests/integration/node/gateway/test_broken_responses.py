@@ -10,7 +10,7 @@ from aiohttp import ClientError
 
 from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.haproxy.proxy import HaProxy
-from skep.api.types.gateway import Side, Split, TaskProtocol
+from skep.api.types.networking.gateway import Side, Split, TaskProtocol
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, raw_request
 from tests.integration.node.gateway.observations import Totals, wait_for_entries
 from tests.support.waiting import until

@@ -9,7 +9,7 @@ import struct
 import pytest
 from aiohttp import ClientError
 
-from skep.api.types.gateway import Side, Split
+from skep.api.types.networking.gateway import Side, Split
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness
 from tests.support.waiting import until
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from skep.api.types.gateway import HostRule, ListenerSettings
+from skep.api.types.networking.gateway import HostRule, ListenerSettings
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
 from tests.integration.node.gateway.tls import new_certificate
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.types.gateway import HostCertificate, HostRule, Side, Split
+from skep.api.types.networking.gateway import HostCertificate, HostRule, Side, Split
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
 from tests.integration.node.gateway.tls import (
     new_certificate,

@@ -14,8 +14,8 @@ from contextlib import suppress
 import pytest
 
 from engine.gateway.haproxy.runtime_api import parse_info
-from skep.api.types.gateway import HostRule, ListenerSettings
-from skep.api.types.http_options import HttpOptions
+from skep.api.types.networking.gateway import HostRule, ListenerSettings
+from skep.api.types.networking.http_options import HttpOptions
 from tests.integration.node.gateway.harness import (
     GATEWAY,
     GatewayHarness,

@@ -8,7 +8,7 @@ from aiohttp import ClientSession, TCPConnector
 
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.core.reasons import REASONS
-from skep.api.types.http_options import HttpOptions, PasswordFile
+from skep.api.types.networking.http_options import HttpOptions, PasswordFile
 from tests.integration.node.gateway.logins import PROTECTED, SLOW_HASH, list_paths, login, send_raw
 from tests.integration.node.gateway.observations import wait_for_entries
 

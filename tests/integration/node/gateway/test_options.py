@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.core.reasons import REASONS
-from skep.api.types.gateway import HostRule, ListenerSettings, RequestField, Split
-from skep.api.types.http_options import (
+from skep.api.types.networking.gateway import HostRule, ListenerSettings, RequestField, Split
+from skep.api.types.networking.http_options import (
     MAX_PAGE_BYTES,
     MAX_RESPONSE_HEADER_BYTES,
     HttpOptions,

@@ -6,8 +6,8 @@ from collections import Counter
 
 import pytest
 
-from skep.api.types.gateway import RequestField, Side, Split
-from skep.api.types.http_options import HttpOptions
+from skep.api.types.networking.gateway import RequestField, Side, Split
+from skep.api.types.networking.http_options import HttpOptions
 
 NAVIGATION = {"Accept": "text/html,*/*;q=0.8", "Referer": "http://web/"}
 

@@ -21,7 +21,7 @@ from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.runtime.adapters import pidfd
 from skep.api.errors import Internal, Unsupported
-from skep.api.types.gateway import HostRule, Split
+from skep.api.types.networking.gateway import HostRule, Split
 from skep.process.clock import SystemClock
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request, steady_load
 from tests.integration.node.gateway.tls import (

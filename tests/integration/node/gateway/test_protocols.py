@@ -14,7 +14,14 @@ import pytest
 from aiohttp import ClientError
 from h2 import events
 
-from skep.api.types.gateway import HostRule, RequestCount, RequestField, Side, Split, TaskProtocol
+from skep.api.types.networking.gateway import (
+    HostRule,
+    RequestCount,
+    RequestField,
+    Side,
+    Split,
+    TaskProtocol,
+)
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, GatewayHarness
 from tests.integration.node.gateway.http2 import Http2Client, serve_http2
 from tests.integration.node.gateway.tls import new_certificate, without_verification

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import ClientError
 from msgspec.structs import replace
 
-from skep.api.types.gateway import HostRule, Split, streams_only_id
+from skep.api.types.networking.gateway import HostRule, Split, streams_only_id
 from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load
 from tests.support.waiting import until
 

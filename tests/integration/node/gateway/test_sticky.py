@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from skep.api.types.gateway import RequestField, Split
+from skep.api.types.networking.gateway import RequestField, Split
 from tests.integration.node.gateway.harness import GatewayHarness
 
 

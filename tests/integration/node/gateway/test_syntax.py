@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from skep.api.types.gateway import HostRule, TaskProtocol
+from skep.api.types.networking.gateway import HostRule, TaskProtocol
 from tests.integration.cluster.proxies import TRAEFIK, needs_traefik
 from tests.integration.node.gateway import wire_cases
 from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, GatewayHarness

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import ClientError
 
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
-from skep.api.types.gateway import HostRule, RequestCount, Split
+from skep.api.types.networking.gateway import HostRule, RequestCount, Split
 from tests.integration.node.gateway.harness import GATEWAY, raw_request, steady_load
 from tests.integration.node.gateway.observations import Totals
 from tests.support.waiting import until

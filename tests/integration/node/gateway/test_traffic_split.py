@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.api.types.gateway import RequestField, Split
+from skep.api.types.networking.gateway import RequestField, Split
 from tests.integration.node.gateway.harness import GatewayHarness, steady_load
 
 OWN_COOKIE = RequestField(name="skep-rollout", is_cookie=True)

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from skep.api.types.gateway import HostCertificate
+from skep.api.types.networking.gateway import HostCertificate
 from tests.integration.node.gateway.harness import GATEWAY
 
 

@@ -25,8 +25,8 @@ from engine.containers.start import start
 from engine.volumes.create import create as create_volume
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.backup_repository import parse_repository
-from skep.api.types import volume_steps as steps
 from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.data import volume_steps as steps
 from tests.integration.node.builder.harness import running_builder
 from tests.support.s3_server import PASSWORD
 

@@ -19,8 +19,8 @@ from engine.containers.start import start
 from engine.volumes.create import create as create_volume
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Unavailable
-from skep.api.types import volume_steps as steps
 from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.data import volume_steps as steps
 from skep.process.tasks import cancel
 from tests.integration.cluster.lan import run
 from tests.integration.node.restic.harness import list_children

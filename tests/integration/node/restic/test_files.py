@@ -13,7 +13,7 @@ from agent.data.restic.core.failures import IncompleteSnapshot
 from engine.core.id_maps import IdMaps
 from engine.volumes.staging import VolumeMounted
 from skep.api.errors import Internal
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from tests.integration.node.restic.harness import run_node
 
 pytestmark = pytest.mark.usefixtures("restic_version")

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from agent.data.restic import process, runner
 from agent.data.restic.core.failures import RepositoryMissing
 from skep.api.errors import Conflict, Internal, InvalidArgument, Unavailable
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from tests.support.s3_server import PASSWORD, SECRET_KEY, run_s3
 from tests.support.sftp_server import run_sftp
 from tests.support.waiting import until

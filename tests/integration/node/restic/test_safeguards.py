@@ -22,7 +22,7 @@ from engine.volumes.staging import create_staging
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, Unavailable
 from skep.api.reasons.tasks import TaskReason, parse_task_error
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.process.tasks import wait_first
 
 TASK = {"com.docker.swarm.task": ""}

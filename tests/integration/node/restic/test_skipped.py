@@ -12,7 +12,7 @@ from agent.data.restic.client import Restic
 from agent.data.restic.core.failures import PartialListing, ResticFailed
 from engine.adapters.mounts import detach
 from skep.api.errors import Conflict
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.process import linux
 
 pytestmark = pytest.mark.usefixtures("restic_version")

@@ -14,9 +14,9 @@ from engine.access.tasks import select_task_images
 from engine.overlay.state import OverlayState
 from protos import calls
 from skep.api.errors import Unavailable
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.cluster_images import ImageGrant, KeepOrder, KeepOrders
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.distribution.cluster_images import ImageGrant, KeepOrder, KeepOrders
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.link import fake_link

@@ -6,7 +6,7 @@ from agent.access.replica import AccessSync
 from agent.link.link import StreamClosed
 from manager.access.rpc import split_access_update
 from protos import calls
-from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
+from skep.api.types.auth.access import AccessPolicy, Credential, CredentialKind, User
 from tests.fakes.access_source import build_policy
 from tests.fakes.link import fake_link
 from tests.fakes.records import FakeRecords

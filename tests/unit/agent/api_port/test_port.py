@@ -15,7 +15,12 @@ from protos.call import decode_value
 from protos.skep.v1.api_port_pb2 import ApiPortSignResponse
 from skep.api.errors import Conflict, Unavailable
 from skep.api.http.listeners import CannotListen
-from skep.api.types.api_port import ApiPortOrder, ApiPortReport, ApiPortState, SignedCertificate
+from skep.api.types.auth.api_port import (
+    ApiPortOrder,
+    ApiPortReport,
+    ApiPortState,
+    SignedCertificate,
+)
 from skep.pki.certificates import verify_csr
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock

@@ -8,7 +8,7 @@ import pytest
 
 from agent.data.runner import StepRunner
 from skep.api.errors import Conflict, Unavailable
-from skep.api.types.volume_steps import CreateStaging, DiscardStaging, StepDone
+from skep.api.types.data.volume_steps import CreateStaging, DiscardStaging, StepDone
 from skep.process.tasks import cancel
 
 SLOW = CreateStaging(OperationID="op", Index=0, Owner="")

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from agent.data.sizes import LIFETIME_FACTOR, MIN_LIFETIME_S, WAIT_S, VolumeMeter
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
 from tests.stateful.virtual_time import VirtualLoop
 
 HUGE_S = 100

@@ -14,7 +14,7 @@ from engine.volumes.adapters.disk import LocalVolumeDisk
 from engine.volumes.create import create
 from engine.volumes.staging import VolumeMounted, create_staging
 from skep.api.errors import Conflict
-from skep.api.types.volume_steps import CheckInstall, StepDone
+from skep.api.types.data.volume_steps import CheckInstall, StepDone
 from tests.unit.engine.volumes.harness import VolumesHarness
 
 

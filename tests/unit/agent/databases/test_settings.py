@@ -7,8 +7,8 @@ from skep.api.recipes.declared import find_database
 from skep.api.recipes.recipe import TRY_AGAIN
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
-from skep.api.types.database_settings import SettingsReport
-from skep.api.types.database_settings import SettingsState as State
+from skep.api.types.data.database_settings import SettingsReport
+from skep.api.types.data.database_settings import SettingsState as State
 from skep.api.types.tasks import TaskSpec
 from tests.fakes.clock import FakeClock
 

@@ -5,7 +5,7 @@ import asyncio
 from agent.health.diagnosis import DiagnosisEnv, diagnose
 from agent.health.monitor import HealthMonitor
 from skep.api.errors import Unavailable
-from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 from tests.fakes.clock import FakeClock
 
 CLOSED = BrokenPath(node_id="n2", address="10.0.0.2", fault=PathFault.BLOCKED, port=4789)

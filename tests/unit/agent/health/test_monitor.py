@@ -8,7 +8,7 @@ import pytest
 from agent.health.monitor import HealthMonitor
 from agent.health.reporter import HealthReporter
 from skep.api.errors import Forbidden
-from skep.api.types.node_health import HealthReport, NodeProblem
+from skep.api.types.monitoring.node_health import HealthReport, NodeProblem
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 

@@ -10,7 +10,7 @@ from agent.health.ports import check_port_conflicts
 from engine.overlay.ingress import open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.overlay import OverlayService
+from skep.api.types.networking.overlay import OverlayService
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
 

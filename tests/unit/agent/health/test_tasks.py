@@ -7,7 +7,7 @@ import pytest
 from agent.executor.core.assignments import RunningTask
 from agent.executor.core.task_to_container import PREDEFINED_LABEL
 from agent.health.tasks import check_disconnected_tasks
-from skep.api.types.assignments import AssignedNetwork, AssignedTask
+from skep.api.types.cluster.assignments import AssignedNetwork, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec
 from skep.api.types.networks import EndpointSettings
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.kept_logs.operations import delete_logs, read_last_lines, read_logs
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 from tests.unit.agent.kept_logs.world import EVERYTHING, World, at, encode
 
 

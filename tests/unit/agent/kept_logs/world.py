@@ -14,8 +14,8 @@ from engine.core.timestamps import format_utc
 from engine.settings import KeptLogSettings, LiveSettings, Settings
 from manager.logs.core.lines import MergedLogParser
 from skep.api.types.containers import ContainerConfig, HostConfig, LogConfig
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions
 from skep.process.times import SECOND_NS
 from tests.fakes.clock import FakeClock
 

@@ -11,8 +11,8 @@ from protos import calls
 from protos.call import NotAllowed
 from protos.skep.v1.dispatcher_pb2 import PauseRequest, PingRequest, VolumesWatchRequest
 from skep.api.errors import Forbidden, Unavailable, Unsupported
-from skep.api.types.cluster_images import ImageQuery
 from skep.api.types.cluster_volumes import VolumeReport
+from skep.api.types.distribution.cluster_images import ImageQuery
 from skep.process.notifier import Notifier
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock

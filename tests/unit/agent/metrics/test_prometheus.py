@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.metrics.prometheus import NodeCollector
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 
 COUNTS = SimpleNamespace(running=3, paused=2, stopped=1)
 

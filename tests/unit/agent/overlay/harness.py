@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 from agent.overlay.sync import OverlaySync
 from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayUpdate
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.link import start_loops

@@ -7,7 +7,7 @@ import asyncio
 from agent.hooks import HeartbeatHooks, Hooks
 from agent.overlay.connections import ConnectionCounter
 from agent.swarm.node_features import NodeFeatures
-from skep.api.types.connections import ConnectionCount
+from skep.api.types.deploys.connections import ConnectionCount
 from skep.process.supervisor import LoopSupervisor
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager

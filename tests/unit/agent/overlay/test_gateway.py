@@ -3,7 +3,7 @@
 import asyncio
 
 from skep.api.errors import Unavailable, Unsupported
-from skep.api.types.gateway import GatewayReport
+from skep.api.types.networking.gateway import GatewayReport
 from tests.support.waiting import step_until
 from tests.unit.agent.overlay.harness import OverlayHarness, full_update
 

@@ -14,7 +14,7 @@ from engine.overlay.core.overlay import compute_inner_mtu
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
-from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.wireguard_device import FakeWireGuardDevice

@@ -10,7 +10,7 @@ import pytest
 from agent.link.link import StreamClosed
 from agent.overlay.sync import NoManagerReachable
 from skep.api.errors import Unavailable
-from skep.api.types.overlay import (
+from skep.api.types.networking.overlay import (
     AttachmentAddresses,
     NetworkUpdate,
     OverlayKey,

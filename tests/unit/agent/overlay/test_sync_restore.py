@@ -14,9 +14,15 @@ from agent.overlay.journal import FILE, OverlayJournal
 from agent.overlay.sync import OverlaySync
 from skep.api.errors import Internal
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute, Split
-from skep.api.types.http_options import HttpOptions, PasswordFile
-from skep.api.types.overlay import (
+from skep.api.types.networking.gateway import (
+    GatewayReport,
+    HostCertificate,
+    HostRule,
+    HttpRoute,
+    Split,
+)
+from skep.api.types.networking.http_options import HttpOptions, PasswordFile
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayKey,

@@ -6,7 +6,7 @@ import pytest
 
 from agent.peers.listeners import PeerListeners
 from engine.overlay.core.addressing import TunnelAddressing
-from skep.api.types.wireguard import WireGuardPhase as Phase
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 
 INSIDE = "251.0.0.7"
 

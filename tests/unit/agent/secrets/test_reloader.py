@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from agent.executor.core.assignments import AssignmentsMessage
 from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference

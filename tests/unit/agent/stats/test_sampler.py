@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from agent.host.core.disk_space import DiskSpace
 from agent.stats.sampler import UsageSampler
-from skep.api.types.usage import UsageReport
+from skep.api.types.monitoring.usage import UsageReport
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.counters import FakeCounters

@@ -4,8 +4,8 @@ import asyncio
 
 from agent.stats.traffic_sampler import TrafficSampler
 from skep.api.errors import Internal
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import RequestCount
 from tests.fakes.clock import FakeClock
 
 

@@ -14,7 +14,7 @@ from agent.hooks import HeartbeatHooks, Hooks
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.core.swarm_status import ManagerPhase
 from skep.api.errors import Internal, Unavailable
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.api.types.tasks import TaskState
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.dispatchers import FakeManager, session_message

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from agent.executor.core.assignments import AssignmentsMessage
 from agent.executor.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from tests.fakes.clock import FakeClock

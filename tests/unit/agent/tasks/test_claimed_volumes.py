@@ -12,14 +12,14 @@ from agent.tasks.claimed_volumes import (
     select_required,
     with_image_volumes,
 )
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import (
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
+from skep.api.types.data.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     KEEPS_ANONYMOUS_LABEL,
     PROVISIONAL,
 )
-from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.executor import FakeExecutor
 
 MOUNTS = [

@@ -12,9 +12,9 @@ from agent.executor.interface import ContainerLogChunk
 from agent.tasks.log_messages import LogSubscriptionMessage, PublishLogsMessage
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager

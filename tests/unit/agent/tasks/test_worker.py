@@ -13,11 +13,11 @@ from agent.executor.core.assignments import AssignmentsMessage
 from agent.executor.interface import ExitStatus
 from agent.executor.task_storage import TaskRecord
 from skep.api.errors import Internal, NoSpaceLeft, NoSuchImage, SkepError
-from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.cluster.assignments import AssignedNetwork, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig, PublishMode
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.networking.overlay import OverlayUpdate
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import (
     NODE_RESTARTED,

@@ -1,6 +1,6 @@
 """The agent's side of WireGuard. tests/unit/manager/wireguard runs it against the leader."""
 
-from skep.api.types.wireguard import WireGuardPhase
+from skep.api.types.networking.wireguard import WireGuardPhase
 from skep.process.tasks import cancel
 from tests.fakes.link import start_loops
 from tests.fakes.wireguard_cluster import wireguard_cluster

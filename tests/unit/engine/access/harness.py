@@ -7,7 +7,7 @@ from engine.containers.create import create
 from engine.images.record import LayerRecord
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.references import parse_normalized
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from tests.fakes.node import IMAGE, LAYER
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from engine.runtime.core.mount_points import HiddenFile
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.containers import Mount, Ulimit
 from tests.fakes.node_api import STACK_LABEL, NodeApi
 from tests.support.waiting import run_ready_tasks

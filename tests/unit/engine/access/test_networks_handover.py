@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from engine.containers.scope_bridges import assign_bridges
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from tests.fakes.node_api import POLICY, WEB, NodeApi
 
 ON_BRIDGE = {"HostConfig": {"NetworkMode": "web.bridge"}}

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import NoSuchImage, PermissionDenied
 from skep.api.labels.limited_socket import CONTAINER_ROLE, CONTAINER_SCOPE
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from tests.fakes.node_api import POLICY, STACK_LABEL, WEB
 from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from skep.api.access.redaction import HIDDEN, hide_credentials
 from skep.api.errors import PermissionDenied
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from tests.fakes.plugins import FakePlugins
 from tests.fakes.volume_plugin import FakeVolumePlugin

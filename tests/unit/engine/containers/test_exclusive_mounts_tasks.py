@@ -10,8 +10,8 @@ from engine.containers.create import create
 from engine.containers.start import restart, start
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.types.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, RestartPolicy
+from skep.api.types.data.claims import EXCLUSIVE_LABEL, PRIVATE_LABEL, SINGLE_LABEL
 from skep.api.writers import SecondWriter
 from tests.fakes.node import Daemon, Machine
 from tests.unit.engine.containers.lifecycle import exit_container, run_container

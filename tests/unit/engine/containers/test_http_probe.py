@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from engine.containers.http_probe import run_http_check
 from skep.api.http_check import HttpCheck
-from skep.api.types.readiness import TcpListener
+from skep.api.types.deploys.readiness import TcpListener
 
 WEB = TcpListener(address="0.0.0.0", port=80)
 DNS = TcpListener(address="127.0.0.11", port=40000)

@@ -18,10 +18,10 @@ from skep.api.types.cluster_networks import (
     IPAMOptions,
     NetworkSpec,
 )
-from skep.api.types.gateway import HttpRoute, gateway_id
+from skep.api.types.networking.gateway import HttpRoute, gateway_id
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 from skep.api.types.objects import Driver
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate
 from tests.fakes.clock import FakeClock
 from tests.fakes.gateway import FakeProxy, FakeTables
 from tests.fakes.node import Daemon, Machine

@@ -15,8 +15,8 @@ from skep.api.errors import Internal, Unsupported
 from skep.api.types.cluster_networks import (
     PortConfig,
 )
-from skep.api.types.gateway import HostRule, Split
-from skep.api.types.overlay import (
+from skep.api.types.networking.gateway import HostRule, Split
+from skep.api.types.networking.overlay import (
     NetworkUpdate,
     OverlayUpdate,
     TargetsChange,

@@ -17,9 +17,9 @@ from skep.api.types.cluster_networks import (
     NetworkSpec,
     PortConfig,
 )
+from skep.api.types.networking.overlay import Member, NetworkUpdate, OverlayService
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 from skep.api.types.objects import Driver
-from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 

@@ -16,8 +16,8 @@ from engine.overlay.core.overlay import EncryptionUnavailable
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay, set_members
+from skep.api.types.networking.overlay import Member, OverlayKey
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
-from skep.api.types.overlay import Member, OverlayKey
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import FakeEncryption

@@ -8,7 +8,7 @@ from engine.networks.ports.flows import FlowKind
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published_targets
 from engine.overlay.networks import set_members, set_services
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.overlay import Member, OverlayService
 from tests.fakes.overlay import FakeFlows
 from tests.unit.engine.overlay.harness import BOX, env
 

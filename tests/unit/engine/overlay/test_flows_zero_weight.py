@@ -6,8 +6,8 @@ import pytest
 
 from engine.overlay.flows import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from engine.overlay.networks import set_services, set_targets
-from skep.api.types.gateway import HttpRoute, Split
-from skep.api.types.overlay import OverlayService, TargetsChange
+from skep.api.types.networking.gateway import HttpRoute, Split
+from skep.api.types.networking.overlay import OverlayService, TargetsChange
 from tests.unit.engine.overlay.harness import BOX, env
 
 __all__ = ["env"]

@@ -12,9 +12,9 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import compute_published_targets, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay, set_members
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.gateway import HttpRoute
-from skep.api.types.http_options import HttpOptions
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.gateway import HttpRoute
+from skep.api.types.networking.http_options import HttpOptions
+from skep.api.types.networking.overlay import Member, OverlayService
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
 

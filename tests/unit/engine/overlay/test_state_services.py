@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.overlay.networks import put_overlay, set_members, set_services
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.overlay import Member, OverlayService
 from tests.fakes.node_api import NodeApi
 from tests.fakes.overlay import overlay_network
 

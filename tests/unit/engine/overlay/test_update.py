@@ -13,7 +13,7 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.record import InvalidOverlayNetwork, build_overlay_record
 from engine.overlay.state import NetworkState
 from engine.overlay.update import apply_update
-from skep.api.types.overlay import NetworkUpdate, TargetsChange
+from skep.api.types.networking.overlay import NetworkUpdate, TargetsChange
 from tests.fakes.node import Daemon, Machine
 from tests.unit.engine.overlay.harness import COMPLETE_UPDATE, VNIS, WEB, ingress_network
 

@@ -13,10 +13,10 @@ from engine.overlay.networks import put_overlay, set_members, set_services, set_
 from engine.overlay.state import describe_services
 from engine.overlay.wireguard import restore_wireguard, set_wireguard
 from skep.api.errors import Internal
+from skep.api.types.networking.overlay import Member, OverlayKey, OverlayService
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
-from skep.api.types.overlay import Member, OverlayKey, OverlayService
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeer
-from skep.api.types.wireguard import WireGuardPhase as Phase
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 

@@ -10,8 +10,8 @@ from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.paths.core.role_frames import RoleFrame, decode_frame, encode_frame
 from engine.paths.primaries import PrimaryRouter
 from engine.paths.saved_primaries import load_primaries
-from skep.api.types.overlay import OverlayGroup
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.networking.overlay import OverlayGroup
 from tests.fakes.gateway import FakeTables
 from tests.unit.engine.gateway.harness import WEB, Node, member, network
 from tests.unit.engine.paths.harness import PORTS, read_published, read_slots

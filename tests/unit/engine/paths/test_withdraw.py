@@ -14,7 +14,12 @@ from engine.overlay.flows import (
 )
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
-from skep.api.types.overlay import NetworkUpdate, OverlayService, TargetsChange, canary_side_id
+from skep.api.types.networking.overlay import (
+    NetworkUpdate,
+    OverlayService,
+    TargetsChange,
+    canary_side_id,
+)
 from tests.fakes.gateway import FakeTables
 from tests.unit.engine.gateway.harness import WEB, Node, member, network
 from tests.unit.engine.paths.harness import PORTS, read_published, read_slots

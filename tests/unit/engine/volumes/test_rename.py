@@ -22,7 +22,7 @@ from engine.volumes.staging import (
 from engine.volumes.store import VolumeStore
 from skep.api.errors import Conflict, Internal
 from skep.api.filters import Filters
-from skep.api.types.volume_steps import VolumeDefinition
+from skep.api.types.data.volume_steps import VolumeDefinition
 from tests.fakes.records import FakeRecords
 from tests.unit.engine.volumes.harness import TMPFS
 

@@ -7,7 +7,7 @@ import pytest
 from engine.settings import LiveSettings, Settings
 from engine.wireguard.service import WireGuard
 from skep.api.errors import Conflict, Internal, InvalidArgument, Unsupported
-from skep.api.types.wireguard import WireGuardConfig
+from skep.api.types.networking.wireguard import WireGuardConfig
 from skep.process.clock import SystemClock
 
 needs_wg = pytest.mark.skipif(shutil.which("wg") is None, reason="needs wg")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 
 BLOG = AccessScope(Name="blog", Nodes=["node.labels.team == blog"])
 POLICY = AccessPolicy(

@@ -12,7 +12,7 @@ from manager.state.objects.node import ManagerMember, Node
 from skep.api.audit.core.query import AuditQuery
 from skep.api.audit.core.record import format_time
 from skep.api.errors import NotFound
-from skep.api.types.audit import AuditPage, AuditRecord
+from skep.api.types.auth.audit import AuditPage, AuditRecord
 from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeDescription
 
 QUERY = AuditQuery(limit=10, filters={"stack": frozenset({"shop"})})

@@ -12,8 +12,8 @@ from manager.access.rpc import split_access_update
 from manager.dispatcher.agent_sessions import NoSession
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings, StoredUser
 from skep.api.access.documents import AccessUpdate
-from skep.api.types.access import AccessPolicy, AccessScope, User
-from skep.api.types.providers import Provider
+from skep.api.types.auth.access import AccessPolicy, AccessScope, User
+from skep.api.types.auth.providers import Provider
 from skep.process.tasks import cancel
 from tests.unit.manager.dispatcher.harness import ARRIVAL, session_harness
 

@@ -19,8 +19,8 @@ from manager.state.objects.rollout import Rollout, Step
 from manager.state.objects.task import Task
 from skep.api.access.operation import AccessLevel, Operation
 from skep.api.access.table import OPERATIONS
-from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

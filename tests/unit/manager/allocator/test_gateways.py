@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from manager.networks.operations import add_network, new_ingress_network
 from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
-from skep.api.types.gateway import HostRule, HttpRoute, gateway_id
+from skep.api.types.networking.gateway import HostRule, HttpRoute, gateway_id
 from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 

@@ -17,7 +17,7 @@ from manager.state.refs import get_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
 from skep.api.http.server_tls import LoginTls
-from skep.api.types.api_port import ApiPortReport, ApiPortState
+from skep.api.types.auth.api_port import ApiPortReport, ApiPortState
 from skep.api.types.nodes import NodeState
 from skep.pki.certificates import load_certificate, new_csr
 from skep.pki.errors import BadCertificate

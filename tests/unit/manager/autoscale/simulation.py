@@ -16,11 +16,11 @@ from manager.services.create import create_service
 from manager.services.update import update_service
 from manager.state.objects.service import Service
 from manager.state.queries.targets import is_target
-from skep.api.types.autoscale import AutoscalerStatus
-from skep.api.types.gateway import GatewayReport, ServiceRequests
+from skep.api.types.cluster.autoscale import AutoscalerStatus
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
+from skep.api.types.networking.gateway import GatewayReport, ServiceRequests
 from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.gateway import routes_of
 from tests.unit.manager.orchestrator.core.world import spec

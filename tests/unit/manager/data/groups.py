@@ -9,10 +9,10 @@ import pytest
 from manager.data.backups.loop import BackupLoop
 from manager.data.backups.start import back_up_volumes
 from manager.switchovers.loop import SwitchoverLoop
-from skep.api.types import volume_steps as steps
-from skep.api.types.backups import BackupRequest
-from skep.api.types.replication import MemberRole, ReplicationStatus
-from skep.api.types.restores import RestorePlan
+from skep.api.types.data import volume_steps as steps
+from skep.api.types.data.backups import BackupRequest
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
+from skep.api.types.data.restores import RestorePlan
 from skep.api.types.tasks import Placement, TaskState
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.agent import Agent

@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from manager.services.core import backup_mounts
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.data.trials.world import YEARLY, TrialShop

@@ -5,7 +5,7 @@ from urllib.parse import parse_qs
 import msgspec
 
 from manager.diagnostics.collect import stream_reports
-from skep.api.types.diagnostics import NodeDiagnosticsResult
+from skep.api.types.monitoring.diagnostics import NodeDiagnosticsResult
 from tests.unit.manager.tunnel.harness import Stream, create_node
 
 

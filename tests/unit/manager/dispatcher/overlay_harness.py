@@ -13,7 +13,7 @@ from manager.networks.operations import add_network
 from manager.state.objects.network import Network
 from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, NetworkSpec
-from skep.api.types.overlay import (
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayKey,

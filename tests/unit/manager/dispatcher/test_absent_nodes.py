@@ -10,8 +10,8 @@ from manager.health.core.reports import HealthReports
 from manager.overload.monitor import LoadMonitor
 from manager.state.objects.cluster import ClusterWireGuard
 from manager.state.objects.node import Node, NodeWireGuard
+from skep.api.types.networking.wireguard import WireGuardPhase
 from skep.api.types.nodes import NodeStatus
-from skep.api.types.wireguard import WireGuardPhase
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 

@@ -20,7 +20,7 @@ from manager.state.queries.node_status import (
 )
 from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Overloaded
-from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeRole
 from skep.api.wire_version import build_version_plugins
 from skep.process.tasks import cancel

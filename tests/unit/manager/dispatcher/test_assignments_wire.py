@@ -7,7 +7,7 @@ import pytest
 from agent.tasks.assignments_wire import assignments_from_wire
 from manager.dispatcher.assignments_wire import change_to_wire
 from manager.dispatcher.core.assign import AssignmentChange
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.wire_version import VERSION
 
 ITEMS = [AssignedSecret(ID="s", Data=b"x"), AssignedTask(ID="a"), AssignedTask(ID="b", Slot=2)]

@@ -38,7 +38,7 @@ from manager.state.queries.targets import is_target
 from manager.tasks.render import to_api as task_to_api
 from skep.api.addresses import AddressOutside
 from skep.api.cluster_errors import FailedPrecondition
-from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 from skep.api.types.cluster_networks import (
     EndpointSpec,
     NetworkAttachmentConfig,
@@ -46,8 +46,8 @@ from skep.api.types.cluster_networks import (
     PortConfig,
 )
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 from skep.api.types.networks import SubnetStatus
-from skep.api.types.node_health import BrokenPath, PathFault
 from skep.api.types.objects import Driver
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import UNHEALTHY, Placement, TaskState, TaskStatus

@@ -20,14 +20,14 @@ from manager.dispatcher.overlays import OverlayLoop
 from manager.networks.operations import add_network, new_ingress_network
 from protos.overlay import from_wire
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
-from skep.api.types.nodes import NodeState
-from skep.api.types.overlay import (
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,
     OverlayUpdate,
     TargetsChange,
 )
+from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import UNHEALTHY
 from skep.process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

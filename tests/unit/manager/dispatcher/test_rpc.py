@@ -32,7 +32,7 @@ from protos.skep.v1.dispatcher_pb2 import (
 )
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.swarm_errors import NoLeader
-from skep.api.types.connections import ConnectionCount as Count
+from skep.api.types.deploys.connections import ConnectionCount as Count
 from skep.api.types.nodes import NodeDescription
 from skep.pki.certificates import CertificateRole, Identity
 from skep.transport.server import FeedResponse, RpcServer

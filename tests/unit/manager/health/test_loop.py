@@ -11,7 +11,7 @@ from manager.orchestrator.drain.loop import DrainLoop
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
-from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import Placement, TaskState

@@ -20,9 +20,9 @@ from manager.state.objects.task import Task
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
 from skep.api.errors import InvalidArgument
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretReference, SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.vault.core.settings import VaultSettings
 from tests.fakes.features_env import create_features_env

@@ -10,7 +10,7 @@ from manager.images.core.findings import check_local_images
 from manager.images.tracker import ImageTracker
 from manager.images.warnings import has_local_image, list_image_warnings
 from skep.api.errors import SkepError
-from skep.api.types.cluster_images import (
+from skep.api.types.distribution.cluster_images import (
     FailedCopy,
     ImageReport,
     PeerEndpoint,

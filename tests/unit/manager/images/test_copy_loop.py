@@ -7,9 +7,9 @@ from manager.nodes.operations import remove_node
 from manager.services.remove import remove_service
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.errors import Forbidden
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.cluster_images import ImageQuery, SourceQuery, get_retention_tag
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, AccessScope
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.distribution.cluster_images import ImageQuery, SourceQuery, get_retention_tag
 from skep.process.time_slice import TimeSlice
 from tests.unit.manager.images.keepers import AMD64, ARM64
 from tests.unit.manager.images.world import create, digest, grant, on_node, update, web

@@ -15,11 +15,11 @@ from manager.stacks.manual_rollback import plan_rollback
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict
-from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.drain_plans import DrainCopy
+from skep.api.types.auth.access import AccessPolicy, AccessScope
+from skep.api.types.cluster.drain_plans import DrainCopy
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.nodes import DrainRequest, DrainState
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.images.keepers import AMD64, ARM64
 from tests.unit.manager.images.world import create, on_node, pin, short_name, update, web

@@ -6,7 +6,7 @@ from manager.images.core.needed import ImageUse, NeededImages, list_source_ids, 
 from manager.services.remove import remove_service
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.state.queries.revisions import MAX_REVISIONS
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 from tests.unit.manager.images.world import create, grant, pin, update, web
 
 

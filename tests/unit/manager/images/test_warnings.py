@@ -12,9 +12,9 @@ from manager.trust.admission import ImageChange
 from manager.trust.policy import apply_policy
 from skep.api.access.grants import GrantIndex
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.stack_builds import format_built_from
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.deploys.stack_builds import format_built_from
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.signatures.core.rules import UntrustedImage
 from tests.stateful.invariants import live_tasks
 from tests.support.trust_policies import policy as trust_policy

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 from tests.stateful.specs import with_container
 from tests.unit.manager.inventory.world import create, update, with_placement
 from tests.unit.manager.orchestrator.core.world import replicas, spec

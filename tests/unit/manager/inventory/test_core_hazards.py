@@ -13,13 +13,13 @@ from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.containers import VolumeDriverConfig, VolumeOptions
-from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     StackDeployRequest,
     StackRollbackRequest,
     StackSpec,
 )
+from skep.api.types.services import UpdateConfig
 from tests.fakes.observations import observe
 from tests.stateful.specs import with_container
 from tests.unit.manager.inventory.world import (

@@ -25,7 +25,7 @@ from protos import calls
 from skep.api.errors import InvalidArgument, Unavailable, Unsupported
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume, classify_storage
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume, classify_storage
 from skep.api.types.nodes import EngineDescription, NodeDescription
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from skep.process.tasks import cancel

@@ -8,7 +8,7 @@ from manager.inventory.reports import store_report
 from manager.services.create import create_service
 from manager.services.update import update_service
 from skep.api.types.containers import Mount
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container

@@ -12,7 +12,7 @@ from manager.logs.core.selection import LogSelector
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import SkepError
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -15,7 +15,7 @@ from manager.logs.core.selection import LogSelector
 from manager.logs.merged_lines import read_lines
 from manager.raft.proposals import NotLeader
 from skep.api.errors import Unavailable
-from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.monitoring.logs import LogOptions, LogPosition
 from tests.support.waiting import until
 from tests.unit.manager.dispatcher.harness import ARRIVAL
 from tests.unit.manager.logs.harness import FOLLOW, broker_harness

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from manager.logs.core.selection import LogSelector
-from skep.api.types.kept_logs import KeptLogSelector
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.logs import LogOptions
 from skep.api.wire_version import build_version_plugins
 from tests.support.waiting import until
 from tests.unit.manager.logs.harness import FOLLOW, broker_harness

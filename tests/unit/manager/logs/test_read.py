@@ -4,7 +4,7 @@ import pytest
 
 from manager.logs.read import parse_since_ns
 from protos.log_options import to_wire
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 
 
 @pytest.mark.parametrize("text", ["9999999999", "9999-01-01T00:00:00Z"])

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.reporting.stats_series import SeriesTable, TimedSample, Totals
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 
 
 def cpu(cores: float, window_s: float = 5) -> UsageSample:

@@ -8,7 +8,7 @@ import pytest
 
 from manager.reporting.stats_series import TimedSample
 from manager.reporting.stats_store import StatsStore
-from skep.api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
 
 

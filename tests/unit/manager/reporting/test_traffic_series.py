@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.reporting.traffic_series import CountSeries, pack_count, unpack_count
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 COUNTER = st.integers(1, 2**32 - 1)
 COUNTS = st.builds(

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.reporting.traffic_store import MAX_TASK_ROWS_PER_S, STEP_S
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.monitoring.traffic import MAX_REPORT_ROWS, TaskTraffic, TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 from tests.unit.manager.monitoring.stats.harness import requests
 
 

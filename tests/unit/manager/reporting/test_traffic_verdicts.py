@@ -9,7 +9,7 @@ from manager.reporting.traffic_verdicts import (
     TrafficProblem,
     TrafficVerdicts,
 )
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 
 ERRORS = TrafficProblem(reason=ERROR_RATE, level=FindingLevel.ERROR, started_ns=1, message="20 %")
 ALL = frozenset(TRAFFIC_REASONS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.rollouts.operations import inspect_rollout
 from manager.state.objects.rollout import RolloutState
-from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.deploys.rollouts import RolloutStatus
 from tests.fakes.gateway_traffic import FakeGateway
 from tests.fakes.service_cluster import ServiceCluster
 from tests.unit.manager.rollouts.analysis.http_rollouts import start_http_rollout

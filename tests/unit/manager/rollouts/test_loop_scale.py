@@ -16,7 +16,7 @@ from manager.rollouts.core import changes
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.state.objects.rollout import RolloutState
-from skep.api.types.overlay import OverlayService, TargetsChange
+from skep.api.types.networking.overlay import OverlayService, TargetsChange
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.rollouts.harness import images, rollout, rollout_spec

@@ -13,7 +13,7 @@ from manager.rollouts.operations import (
     inspect_rollout,
 )
 from manager.state.objects.rollout import Rollout
-from skep.api.types.rollouts import RolloutCheck
+from skep.api.types.deploys.rollouts import RolloutCheck
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.rollouts.harness import start_rollout

@@ -13,7 +13,7 @@ from manager.rollouts.operations import control_rollout, list_rollout_results
 from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout
 from manager.services.update import roll_back_service
-from skep.api.types.rollouts import RolloutResult
+from skep.api.types.deploys.rollouts import RolloutResult
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -16,11 +16,11 @@ from manager.state.queries.targets import is_target
 from manager.tasks.queries import list_tasks
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.filters import Filters
-from skep.api.types.access import Quota
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.auth.access import Quota
+from skep.api.types.cluster.runs import LEASE_S, UNKNOWN_OUTCOME, JobRunState, OneOffRequest
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.nodes import DrainRequest
-from skep.api.types.runs import LEASE_S, UNKNOWN_OUTCOME, JobRunState, OneOffRequest
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.access.admission.harness import (

@@ -15,8 +15,8 @@ from manager.services.update import roll_back_service
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.contents import RotateResponse
+from skep.api.types.cluster.assignments import AssignedTask
+from skep.api.types.deploys.contents import RotateResponse
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState

@@ -16,13 +16,13 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.recipes.recipe import RECIPES
 from skep.api.types.configs import ConfigReference, ConfigSpec
-from skep.api.types.contents import ContentVersion
-from skep.api.types.contents import RotationState as R
+from skep.api.types.deploys.contents import ContentVersion
+from skep.api.types.deploys.contents import RotationState as R
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState as S
-from skep.api.types.stacks import StackDefaults
 from tests.stateful import synced
 from tests.stateful.generated import build_spec
 from tests.stateful.specs import with_container

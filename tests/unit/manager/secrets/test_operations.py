@@ -13,9 +13,9 @@ from manager.stacks.core.refusals import StackRefused
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, StaleVersion
+from skep.api.types.deploys.stacks import DeployState, StackSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackSpec
 from tests.fakes.service_cluster import service_cluster
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.unit.manager.orchestrator.core.world import replicas, spec

@@ -16,8 +16,8 @@ from manager.services.revisions import roll_back_to_revision
 from manager.state.core.tables import TABLES
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.contents import ContentVersion
-from skep.api.types.stacks import DeployState as S
+from skep.api.types.deploys.contents import ContentVersion
+from skep.api.types.deploys.stacks import DeployState as S
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.access.admission.harness import IN_SHOP, Teams, container, refused
 from tests.unit.manager.stacks.harness import CANARY, service, stack

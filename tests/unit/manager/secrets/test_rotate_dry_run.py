@@ -7,7 +7,7 @@ import pytest
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import plan_rotation
 from skep.api.errors import InvalidArgument
-from skep.api.types.contents import PlannedUpdate, UpdateAction
+from skep.api.types.deploys.contents import PlannedUpdate, UpdateAction
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.secrets.harness import CANARY, rotate, start, wait_for_tasks

@@ -10,7 +10,7 @@ from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.contents import RotateResponse
+from skep.api.types.deploys.contents import RotateResponse
 from skep.api.types.secrets import SecretSpec
 from skep.process.times import from_api_time
 from tests.stateful.generated import deploy

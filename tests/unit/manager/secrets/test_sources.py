@@ -23,9 +23,9 @@ from manager.state.objects.secret import Secret, SyncProblem
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.api.types.objects import Driver
-from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import TaskState
 from tests.stateful.generated import deploy, with_secret

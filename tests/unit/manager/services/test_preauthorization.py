@@ -6,7 +6,7 @@ from manager.services.revisions import roll_back_to_revision
 from manager.stacks.core.refusals import StackRefused
 from manager.trust.policy import apply_policy, explain_verdict
 from skep.api.access.principal import SYSTEM
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.support.trust_policies import policy
 from tests.unit.manager.access.admission.harness import (
     LOGIN,

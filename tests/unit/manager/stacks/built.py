@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stack_builds import format_built_from
 from skep.api.types.nodes import Platform
-from skep.api.types.stack_builds import format_built_from
 from skep.api.wire_version import build_version_plugins
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas

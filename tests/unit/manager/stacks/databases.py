@@ -6,7 +6,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rotate import rotate_secret_or_config
 from skep.api.access.principal import SYSTEM
-from skep.api.types.stacks import DeployState as S
+from skep.api.types.deploys.stacks import DeployState as S
 from skep.api.types.tasks import PASSWORD_REFUSED, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container

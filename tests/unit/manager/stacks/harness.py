@@ -17,10 +17,7 @@ from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
-from skep.api.types.services import ServiceMode, ServiceSpec
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     DeployState,
     StackDeployRequest,
@@ -31,6 +28,9 @@ from skep.api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskSpec, TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
-from skep.api.types.overview import FindingLevel
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import StackSpec
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.stacks import StackSpec
+from skep.api.types.monitoring.overview import FindingLevel
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import job, replicas
 from tests.unit.manager.stacks.built import built, volume

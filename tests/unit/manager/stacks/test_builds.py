@@ -5,13 +5,13 @@ from msgspec.structs import replace
 
 from manager.stacks.core.builds import plan_builds
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.nodes import Platform
-from skep.api.types.stack_builds import (
+from skep.api.types.deploys.stack_builds import (
     BuildConsumer,
     BuildPlanRequest,
     BuildQuery,
     format_built_from,
 )
+from skep.api.types.nodes import Platform
 from skep.api.types.tasks import Placement
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.built import DIGEST, set_node

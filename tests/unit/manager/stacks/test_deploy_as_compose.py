@@ -13,8 +13,7 @@ from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
-from skep.api.types.services import ServiceSpec, UpdateConfig
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     DeployState,
     StackDefaults,
     StackProject,
@@ -22,6 +21,7 @@ from skep.api.types.stacks import (
     StackSettings,
     StackSpec,
 )
+from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.observations import observe
 from tests.stateful.invariants import live_tasks

@@ -5,8 +5,8 @@ import pytest
 from manager.orchestrator.core.overlap import starts_first_by_default
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import DeployState, StackDefaults
 from tests.unit.manager.stacks.built import built, volume
 from tests.unit.manager.stacks.harness import CANARY, service, stack
 

@@ -20,10 +20,10 @@ from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import VolumeOptions
-from skep.api.types.contents import RotationState as R
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.deploys.contents import RotationState as R
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState as S
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
 from skep.process.times import MINUTE_NS
 from tests.stateful.gateway import send_requests

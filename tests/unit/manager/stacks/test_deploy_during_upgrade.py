@@ -7,8 +7,8 @@ import pytest
 from manager.stacks.core.history import KEPT_REVISIONS
 from manager.stacks.status import inspect_stack
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.deploys.stacks import DeployState, ProjectOrigin, StackDefaults, StackProject
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import DeployState, ProjectOrigin, StackDefaults, StackProject
 from skep.api.types.tasks import TaskState
 from tests.fakes import small_cluster
 from tests.stateful.specs import with_container

@@ -10,8 +10,8 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.core.refusals import DeployInProgress, JobInProgress
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
+from skep.api.types.deploys.stacks import DeployState, StackSpec
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackSpec
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values

@@ -16,7 +16,7 @@ from manager.upgrades.core.features import FeatureUnavailable
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
-from skep.api.types.stacks import StackDefaults, StackRollbackRequest
+from skep.api.types.deploys.stacks import StackDefaults, StackRollbackRequest
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import Shop, service, stack
 

@@ -8,7 +8,7 @@ from manager.stacks.manual_rollback import roll_back_stack
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
-from skep.api.types.stacks import MAX_MESSAGE_LENGTH, StackDefaults, StackRollbackRequest
+from skep.api.types.deploys.stacks import MAX_MESSAGE_LENGTH, StackDefaults, StackRollbackRequest
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from msgspec.structs import replace
 
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 from tests.unit.manager.stacks.releases import NOTE

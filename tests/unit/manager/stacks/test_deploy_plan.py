@@ -14,10 +14,10 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stacks import DeployState, FieldChange, TaskForecast
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, FieldChange, TaskForecast
 from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB, job, replicas

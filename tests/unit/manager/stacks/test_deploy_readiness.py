@@ -5,7 +5,7 @@ import pytest
 from manager.orchestrator.core.readiness import choose_check
 from manager.services.create import create_service
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import service, stack
 

@@ -9,7 +9,7 @@ from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import inspect_rollout
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import CANARY, service, stack

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from manager.monitoring.overview.core.database_settings import check_settings
 from manager.stacks.status import inspect_stack
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.database_settings import SettingsReport, SettingsState
-from skep.api.types.stacks import DeployState
+from skep.api.types.data.database_settings import SettingsReport, SettingsState
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.claims.conftest import shop  # noqa: F401 - a fixture

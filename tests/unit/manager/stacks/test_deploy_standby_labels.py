@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import CANARY, service, stack
 

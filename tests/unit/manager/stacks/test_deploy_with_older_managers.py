@@ -17,9 +17,9 @@ from manager.state.core.transaction import Transaction
 from manager.upgrades.core.features import FeatureUnavailable
 from skep.api.compatibility import Compatibility, CompatibilityLevel
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stacks import DeployState, StackDefaults, StackDeployRequest, StackSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest, StackSpec
 from tests.fakes import small_cluster
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack

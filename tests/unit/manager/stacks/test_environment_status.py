@@ -7,7 +7,7 @@ from manager.reporting.search import SummaryQuery
 from manager.stacks.status import list_stacks
 from manager.state.queries.previews import find_preview
 from manager.tasks.index_cache import TaskIndexCache
-from skep.api.types.environments import EnvironmentStatus, StackEnvironment
+from skep.api.types.deploys.environments import EnvironmentStatus, StackEnvironment
 from skep.process.times import MINUTE_NS, to_api_time
 from tests.unit.manager.stacks.harness import BROKEN, service, stack
 

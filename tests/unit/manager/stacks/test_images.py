@@ -9,7 +9,7 @@ from manager.trust.core.checks import get_image, with_image
 from manager.trust.policy import apply_policy
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.support.trust_policies import policy
 from tests.unit.manager.stacks.harness import service, stack
 

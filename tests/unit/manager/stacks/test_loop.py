@@ -21,9 +21,9 @@ from manager.state.core.watch import WatchFilter
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import UsedByServices
 from skep.api.errors import NotFound
+from skep.api.types.deploys.stacks import DeployState, ServiceState
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, ServiceState
 from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import Shop, service, stack
 

@@ -12,8 +12,8 @@ from manager.stacks.core.refusals import DeployInProgress
 from manager.stacks.status import inspect_stack
 from manager.state.core.transaction import Transaction
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import ServiceSpec, UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas

@@ -12,9 +12,9 @@ from manager.monitoring.overview.core.overview import build_overview
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.overview import Finding
+from skep.api.types.deploys.stacks import DeployState
+from skep.api.types.monitoring.overview import Finding
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import RestartPolicy, TaskState
 from skep.process.times import SECOND_NS
 from tests.stateful.invariants import live_tasks

@@ -21,9 +21,9 @@ from manager.stacks.core.refusals import HazardsNotAccepted, StackRefused
 from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.behavior_changes.v0_6 import APPLIED_SEALED_FILES
-from skep.api.types.contents import ContentVersion
+from skep.api.types.deploys.contents import ContentVersion
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackDefaults
 from tests.unit.manager.secrets.sealed.harness import (
     deploy_sealed,
     get_key_data,

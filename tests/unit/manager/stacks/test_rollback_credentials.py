@@ -7,7 +7,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.core.refusals import HazardsNotAccepted
 from skep.api.access.principal import SYSTEM
-from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, service, stack

@@ -9,9 +9,9 @@ from manager.gateway.core.options import build_options
 from manager.rollouts.core.machine import RolloutCommand
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.deploys.stacks import DeployState, StackDefaults, StackSpec
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, StackDefaults, StackSpec
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 PORT, LIST, MAINTENANCE = "skep.http.port", "skep.http.allowed-addresses", "skep.http.maintenance"

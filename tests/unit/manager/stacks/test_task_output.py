@@ -13,9 +13,9 @@ from manager.stacks.task_output import TIMEOUT_S, add_health_output
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.secret import Secret
 from skep.api.access.redactor import hide_values
+from skep.api.types.deploys.stacks import DeployState, FailedTask, StackStatus
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, FailedTask, StackStatus
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.core.world import job

@@ -25,8 +25,8 @@ from manager.state.queries.rollouts import active_rollout
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.deploys.stacks import DeployState, StackDefaults, StackSpec, WatchState
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployState, StackDefaults, StackSpec, WatchState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import job, replicas, spec

@@ -8,7 +8,7 @@ from manager.monitoring.prometheus import PrometheusMetrics
 from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.swarm.status import get_cluster_status
-from skep.api.types.cluster_status import ClusterStatus
+from skep.api.types.monitoring.cluster_status import ClusterStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -4,9 +4,9 @@ import pytest
 import pytest_asyncio
 
 from manager.state.objects.volume import Volume
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.objects import Annotations
-from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

@@ -9,9 +9,9 @@ from manager.state.queries.node_status import mark_down, mark_left
 from manager.state.queries.wireguard import is_waiting_for_wireguard
 from manager.wireguard import operations
 from skep.api.errors import Unsupported
-from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.networking.wireguard import WireGuardPhase as Phase
 from skep.api.types.nodes import NO_ENGINE, EngineDescription
-from skep.api.types.wireguard import WireGuardPhase as Phase
 from tests.fakes.wireguard_cluster import PHASES, wireguard_cluster
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from skep.api.backup_repository import describe_address, parse_location, parse_repository
 from skep.api.errors import InvalidArgument
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 
 S3 = (
     "RESTIC_REPOSITORY=s3:https://s3.example.com/backups\nRESTIC_PASSWORD=hunter2\n"

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.databases import is_database, is_database_server
-from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.cluster.runs import ONE_OFF_LABEL
 
 
 @pytest.mark.parametrize(

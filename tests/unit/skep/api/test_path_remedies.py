@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.path_remedies import describe_remedy
-from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.monitoring.node_health import BrokenPath, PathFault
 
 
 def describe(fault, **fields):

@@ -6,8 +6,8 @@ from msgspec import inspect
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
 from skep.api.private_texts import hide_changes, hide_quotes, is_public, list_private_texts
+from skep.api.types.deploys.stacks import FieldChange, StackChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange, StackChange
 
 MARKER = "Marker 4711, s3cret!"
 CONTAINER = "TaskTemplate.ContainerSpec"

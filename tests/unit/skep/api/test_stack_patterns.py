@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from skep.api.access.scopes import ScopeIndex
 from skep.api.stack_patterns import covers_stack, matches_stack
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 
 @pytest.mark.parametrize(

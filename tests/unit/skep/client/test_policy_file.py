@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.trust import TrustPolicy
+from skep.api.types.distribution.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.signatures.core.policy import validate_policy
 from tests.support.signing import SigningCertificate, private_pem

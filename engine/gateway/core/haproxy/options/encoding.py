@@ -15,8 +15,8 @@ from ipaddress import IPv6Address, ip_network
 from typing import Final, TypeAlias
 
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HostRule
-from skep.api.types.http_options import NO_OPTIONS, HttpOptions
+from skep.api.types.networking.gateway import HostRule
+from skep.api.types.networking.http_options import NO_OPTIONS, HttpOptions
 
 OPTIONS: Final = "options.map"
 MARKER: Final = "|options:"

@@ -27,7 +27,10 @@ from skep.api.types.containers import (
     ContainerCreateRequest,
     ContainerUpdateRequest,
 )
-from skep.api.types.contents import ContentVersion
+from skep.api.types.deploys.contents import ContentVersion
+from skep.api.types.deploys.promotion import PromotionRequest
+from skep.api.types.deploys.sealed_secrets import ResealRequest, SealRequest
+from skep.api.types.deploys.stacks import StackDeployRequest
 from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
 from skep.api.types.networks import (
     NetworkConnectRequest,
@@ -35,11 +38,8 @@ from skep.api.types.networks import (
     NetworkDisconnectRequest,
 )
 from skep.api.types.nodes import NodeSpec
-from skep.api.types.promotion import PromotionRequest
-from skep.api.types.sealed_secrets import ResealRequest, SealRequest
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDeployRequest
 from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmSpec
 from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import Version, format_version

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.wireguard import is_wireguard_address
+from skep.api.types.networking.wireguard import is_wireguard_address
 from skep.client.machines.core.facts import Address, Facts
 from skep.client.machines.setup.core.hosts import MANAGER_PORT, Host
 

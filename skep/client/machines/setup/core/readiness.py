@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from skep.api.path_remedies import REASON_BY_FAULT
+from skep.api.types.monitoring.overview import Finding, FindingLevel
+from skep.api.types.networking.wireguard_status import WireGuardStatus
 from skep.api.types.nodes import Node, NodeAvailability, NodeState
-from skep.api.types.overview import Finding, FindingLevel
-from skep.api.types.wireguard_status import WireGuardStatus
 from skep.client.machines.setup.core.hosts import Cluster
 
 _PATH_REASONS: Final = {*REASON_BY_FAULT.values(), "no-session"}

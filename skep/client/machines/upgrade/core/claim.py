@@ -15,7 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from skep.api.errors import Conflict
-from skep.api.types.machines import CLAIM_LABEL, CLAIM_VALUE, LONG_HEARTBEAT_NS
+from skep.api.types.cluster.machines import CLAIM_LABEL, CLAIM_VALUE, LONG_HEARTBEAT_NS
 
 Spec = Mapping[str, Any]
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec import Struct
 
 from skep.api.labels.table.replication import REPLICATION_SYNCED
-from skep.api.types.replication import MemberRole, ReplicationStatus
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
 from skep.api.types.services import Service
 from skep.api.types.tasks import Task, TaskState
 

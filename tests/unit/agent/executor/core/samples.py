@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.executor.core.task_to_container import TemplateNodeInfo
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.tasks import TaskSpec
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.executor.core.assignments import Assignments, AssignmentsMessage
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 
 ONE, TWO = AssignedTask(ID="1"), AssignedTask(ID="2")
 SECRET = AssignedSecret(ID="1", Data=b"x")

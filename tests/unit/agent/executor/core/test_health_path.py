@@ -4,7 +4,7 @@ import pytest
 
 from agent.executor.core.health_path import build_health_check
 from skep.api.labels.table.services import HEALTH
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import HealthConfig
 

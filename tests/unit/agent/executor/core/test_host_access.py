@@ -10,7 +10,7 @@ from agent.executor.core.host_access import PrivilegeNotAllowed, with_host_acces
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.host_access import Privilege
 from skep.api.labels.table.privileges import HOST_DEVICES, PRIVILEGES
-from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource, NamedGenericResource
 

@@ -9,7 +9,7 @@ from agent.executor.core.task_files import MissingDependency, TaskFile, build_ta
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.templates.errors import TemplateError
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.configs import ConfigReference, RuntimeTarget
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver

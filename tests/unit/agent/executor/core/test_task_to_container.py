@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from agent.executor.core.task_to_container import build_task_container, task_name
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.templates.errors import TemplateError
-from skep.api.types.assignments import AssignedNetwork, AssignedTask
+from skep.api.types.cluster.assignments import AssignedNetwork, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
 from skep.api.types.container_spec import (
     AppArmorOptions,

@@ -15,8 +15,8 @@ from engine.settings import ImageGcSettings, LiveSettings, Settings
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import NoSpaceLeft, Unavailable
-from skep.api.types.cluster_images import get_retention_tag
-from skep.api.types.image_cleanup import ImageNeed
+from skep.api.types.distribution.cluster_images import get_retention_tag
+from skep.api.types.distribution.image_cleanup import ImageNeed
 from skep.registry.core.manifest import OciPlatform
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.kept_logs.core.task_log import TaskLog, is_selected
-from skep.api.types.kept_logs import KeptLogSelector
+from skep.api.types.monitoring.kept_logs import KeptLogSelector
 
 LOG = TaskLog(
     container_id="c",

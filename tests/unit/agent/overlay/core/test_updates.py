@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from agent.overlay.core.updates import merge_updates
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.overlay import (
+from skep.api.types.networking.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

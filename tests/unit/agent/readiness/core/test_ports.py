@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from agent.readiness.core.ports import build_request, classify_port, find_request_port
-from skep.api.types.assignments import AssignedNetwork
+from skep.api.types.cluster.assignments import AssignedNetwork
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.readiness import ANY_PORT, PortState, TcpListener
+from skep.api.types.deploys.readiness import ANY_PORT, PortState, TcpListener
 from tests.unit.agent.tasks.harness import TASK
 
 IPV4 = ["10.0.0.2/24", "10.0.1.2/24"]

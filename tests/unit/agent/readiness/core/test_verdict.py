@@ -3,7 +3,7 @@
 import pytest
 
 from agent.readiness.core.verdict import find_regression
-from skep.api.types.readiness import PortReport, PortState, ReadinessCheck, ReadinessReport
+from skep.api.types.deploys.readiness import PortReport, PortState, ReadinessCheck, ReadinessReport
 
 BASELINE = ReadinessReport(Ports=tuple(PortReport(port, PortState.LISTENS) for port in (80, 81)))
 CLOSED, LOOPBACK = PortReport(80, PortState.CLOSED), PortReport(81, PortState.LOOPBACK)

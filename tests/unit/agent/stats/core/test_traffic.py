@@ -4,8 +4,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.stats.core.traffic import TrafficBuffer
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import MAX_REPORT_ROWS, MAX_REPORTS_PER_HEARTBEAT, TaskTraffic
+from skep.api.types.monitoring.traffic import (
+    MAX_REPORT_ROWS,
+    MAX_REPORTS_PER_HEARTBEAT,
+    TaskTraffic,
+)
+from skep.api.types.networking.gateway import RequestCount
 
 
 def row(task_id, requests, service_id="web"):

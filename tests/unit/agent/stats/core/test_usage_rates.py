@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from agent.stats.core.usage import CounterReading, TaskCounters, UsageCounters, build_report
-from skep.api.types.usage import Usage, UsageSample
+from skep.api.types.monitoring.usage import Usage, UsageSample
 
 
 def reading(time_s: float, **task: Any) -> CounterReading:

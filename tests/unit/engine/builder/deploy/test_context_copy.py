@@ -8,7 +8,7 @@ import pytest
 
 from engine.builder.deploy.context_copy import ContextCopy
 from skep.api.errors import InvalidArgument
-from skep.api.types.stack_builds import ContextEntry
+from skep.api.types.deploys.stack_builds import ContextEntry
 
 
 def file(path, data, time_ns=10**18):

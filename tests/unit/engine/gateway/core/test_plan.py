@@ -4,9 +4,9 @@ from msgspec.structs import replace
 
 from engine.gateway.core.plan import GatewayEndpoint, build_route_plans
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.gateway import HostRule, HttpRoute, Split
-from skep.api.types.http_options import HttpOptions
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.gateway import HostRule, HttpRoute, Split
+from skep.api.types.networking.http_options import HttpOptions
+from skep.api.types.networking.overlay import Member, OverlayService
 
 INGRESS = GatewayEndpoint(
     network_id="net",

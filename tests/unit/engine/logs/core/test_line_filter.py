@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from engine.logs.core.line_filter import FilteredRenderer, LineFilter, TailFinder
 from engine.logs.core.log_renderer import PREFIX_BYTES, LogQuery
-from skep.api.types.logs import LogOptions
+from skep.api.types.monitoring.logs import LogOptions
 from tests.unit.agent.kept_logs.world import at, encode
 
 

@@ -14,7 +14,7 @@ from engine.core.timestamps import format_utc, parse_timestamp
 from engine.logs.core.log_renderer import LogQuery, LogRenderer
 from engine.logs.core.partial_lines import MAX_LINE_BYTES
 from skep.api.frames import Stream
-from skep.api.types.logs import LogPosition
+from skep.api.types.monitoring.logs import LogPosition
 from tests.support.frame_decoder import FrameDecoder
 
 STAMP = b"2024-01-01T00:00:00.000000000"

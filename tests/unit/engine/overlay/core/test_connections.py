@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.overlay.core.connections import ConnectionTable, Counters
-from skep.api.types.connections import ConnectionCount
+from skep.api.types.deploys.connections import ConnectionCount
 
 ONE, OTHER = "10.0.7.2", "fd07::2"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.networks.core.dns import DnsEntry
 from engine.overlay.core.discovery import build_service_entries, targets_by_address
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.overlay import Member, OverlayService
 
 MEMBERS = {
     "t1": Member(id="t1", names=("web.1.t1",), addresses=("10.0.7.2", "fd07::2")),

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.overlay.core.discovery import filter_targets
-from skep.api.types.gateway import HttpRoute, Split
-from skep.api.types.overlay import Member, OverlayService
+from skep.api.types.networking.gateway import HttpRoute, Split
+from skep.api.types.networking.overlay import Member, OverlayService
 
 
 def filter_weights(

@@ -13,7 +13,7 @@ from engine.overlay.core.esp import (
     encryption_filter_script,
     select_sending_key,
 )
-from skep.api.types.overlay import OverlayKey
+from skep.api.types.networking.overlay import OverlayKey
 
 A, B, C = "198.51.100.1", "198.51.100.2", "198.51.100.3"
 KEYS = [OverlayKey(clock, bytes([clock]) * 32) for clock in range(1, 9)]

@@ -12,8 +12,8 @@ from engine.overlay.core.primaries import (
     RoleSample,
     follow_report,
 )
-from skep.api.types.overlay import OverlayGroup
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.networking.overlay import OverlayGroup
 
 GROUP = OverlayGroup(("a", "b", "c"), "a")
 ROLES = {"P": MemberRole.PRIMARY, "S": MemberRole.STANDBY, "?": MemberRole.UNKNOWN}

@@ -11,7 +11,7 @@ import pytest
 from engine.paths.core.frames import SMALL_BYTES, ProbeKind
 from engine.paths.core.monitor import PATHS_PER_ROUND, ROUND_TICKS, PathMonitor
 from engine.paths.core.routes import PathKey, ProbedNetwork, list_paths
-from skep.api.types.overlay import Member, probe_partner_id
+from skep.api.types.networking.overlay import Member, probe_partner_id
 
 MTU = 1450
 SECOND = 10  # ticks

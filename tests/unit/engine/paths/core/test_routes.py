@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from engine.paths.core.routes import PathKey, ProbedNetwork, list_paths
-from skep.api.types.gateway import gateway_id
-from skep.api.types.overlay import Member, probe_partner_id
+from skep.api.types.networking.gateway import gateway_id
+from skep.api.types.networking.overlay import Member, probe_partner_id
 
 PLAIN, ENCRYPTED = PathKey("at-b", is_encrypted=False), PathKey("at-b", is_encrypted=True)
 

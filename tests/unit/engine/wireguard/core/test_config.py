@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from engine.wireguard.core.config import check_config, select_peers
 from skep.api.errors import InvalidArgument
-from skep.api.types.wireguard import WireGuardConfig, WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardConfig, WireGuardPeer
 
 
 def make_key(number):

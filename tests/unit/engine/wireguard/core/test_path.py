@@ -2,7 +2,7 @@
 
 from engine.wireguard.core.path import Path
 from engine.wireguard.core.wg_format import PeerEntry
-from skep.api.types.wireguard import WireGuardPeer
+from skep.api.types.networking.wireguard import WireGuardPeer
 
 PEER = WireGuardPeer(NodeID="peer", Address="251.0.0.2", PublicKey="key", Endpoints=("10.0.0.2:1",))
 

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from engine.wireguard.core.peers import PeerTable
-from skep.api.types.wireguard import WireGuardConfig
+from skep.api.types.networking.wireguard import WireGuardConfig
 from tests.fakes.wireguard_network import SimulatedNetwork, SimulatedNode
 
 

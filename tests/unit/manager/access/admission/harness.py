@@ -24,17 +24,17 @@ from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.access.table import find_operation
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Entitlement, Grant
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.secrets import SecretSpec
-from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import (
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     StackDeployRequest,
     StackDeployResponse,
     StackSpec,
 )
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.fakes.access import build_rights
 from tests.unit.manager.stacks.harness import Shop
 

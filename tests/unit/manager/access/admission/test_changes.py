@@ -9,15 +9,15 @@ from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.manual_rollback import roll_back_stack
 from manager.state.objects.owners import get_owner
 from skep.api.access.principal import SYSTEM
-from skep.api.types.access import Quota
-from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.stacks import (
+from skep.api.types.auth.access import Quota
+from skep.api.types.deploys.stacks import (
     NAMESPACE_LABEL,
     DeployState,
     StackDeployRequest,
     StackRollbackRequest,
     StackSpec,
 )
+from skep.api.types.networks import NetworkCreateRequest
 from tests.unit.manager.access.admission.harness import (
     IN_SHOP,
     container,

@@ -9,9 +9,9 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.table import find_operation
-from skep.api.types.access import Quota
-from skep.api.types.assignments import AssignedTask, Confinement
-from skep.api.types.stacks import DeployPhase, DeployState, StackDeployRequest, StackSpec
+from skep.api.types.auth.access import Quota
+from skep.api.types.cluster.assignments import AssignedTask, Confinement
+from skep.api.types.deploys.stacks import DeployPhase, DeployState, StackDeployRequest, StackSpec
 from tests.stateful.cluster import NODES
 from tests.unit.manager.access.admission.harness import (
     LOGIN,

@@ -8,7 +8,7 @@ from manager.orchestrator.claims.adopt import adopt
 from manager.orchestrator.claims.operations import list_claims, move_claim, release_claim
 from manager.services.volumes import describe_volumes
 from skep.api.errors import NotFound
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.unit.manager.access.admission.harness import IN_SHOP, mount, refused, task
 from tests.unit.manager.inventory.world import change_node, get_nodes, report
 

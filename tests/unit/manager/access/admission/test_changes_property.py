@@ -39,8 +39,8 @@ from manager.state.queries.cluster_network import find_network, network_to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.containers import HostConfig
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from skep.api.types.tasks import TaskSpec
 from tests.unit.engine.runtime.core.spec_inputs import spec_input
 from tests.unit.manager.access.admission.harness import (

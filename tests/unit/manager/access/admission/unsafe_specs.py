@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     container,
     labels,

@@ -1,7 +1,7 @@
 """The lines that `skep access apply` prints."""
 
 from manager.access.core.changes import list_changes
-from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 from tests.fakes.access_source import build_policy
 
 

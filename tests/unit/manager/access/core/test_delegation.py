@@ -6,7 +6,7 @@ from manager.access.core.changes import list_changes
 from manager.access.core.delegation import with_grant, without_grant
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NotFound, PermissionDenied
-from skep.api.types.access import AccessRole, RoleRule
+from skep.api.types.auth.access import AccessRole, RoleRule
 from tests.fakes.access import build_rights
 from tests.fakes.access_source import build_policy, parse_grant
 

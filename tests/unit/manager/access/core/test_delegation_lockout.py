@@ -12,7 +12,7 @@ from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.table import OPERATIONS
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.auth.access import AccessPolicy, Grant
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

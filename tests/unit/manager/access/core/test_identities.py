@@ -3,7 +3,7 @@
 from manager.access.core.identities import store_policy
 from manager.state.queries.data_owners import get_access_settings, get_scope_id
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.auth.access import AccessPolicy, AccessScope
 from tests.fakes.small_cluster import small_cluster
 
 

@@ -17,9 +17,9 @@ from manager.upgrades.core.features import FeatureUnavailable
 from skep.api.audit.core.query import AuditQuery
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, AccessScope, Grant, get_scope_name
-from skep.api.types.audit import AuditRecord
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant, get_scope_name
+from skep.api.types.auth.audit import AuditRecord
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.fakes.access import build_rights
 from tests.fakes.small_cluster import small_cluster
 from tests.unit.manager.access.admission.harness import labels, mount, refused, secret

@@ -4,7 +4,7 @@ import pytest
 
 from manager.access.core.validate import validate_policy
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.auth.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from tests.fakes.access_source import build_policy
 
 

@@ -18,8 +18,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.access import StoredUser
 from manager.state.objects.owners import get_owner
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.access import User
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import User
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.unit.manager.state.core.builders import service, state_after, task
 
 STACKS = st.sampled_from(["", "web", "web2", "web_admin"])

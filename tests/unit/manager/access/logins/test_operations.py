@@ -19,8 +19,8 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import compute_credential_id
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from skep.api.types.access import AccessPolicy, Grant, User
-from skep.api.types.logins import (
+from skep.api.types.auth.access import AccessPolicy, Grant, User
+from skep.api.types.auth.logins import (
     GroupChange,
     SessionRequest,
     TokenLoginRequest,

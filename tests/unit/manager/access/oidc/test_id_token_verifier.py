@@ -8,7 +8,7 @@ import pytest
 
 from manager.access.oidc.id_token_verifier import create_verifier
 from skep.api.oidc.discovery import ProviderUnavailable
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from skep.process.clock import SystemClock
 
 

@@ -15,7 +15,7 @@ from manager.access.oidc.key_cache import (
     KeyCache,
 )
 from skep.api.oidc.discovery import ProviderUnavailable
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from tests.fakes.clock import FakeClock
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token
 

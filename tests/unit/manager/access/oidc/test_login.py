@@ -14,14 +14,14 @@ from manager.access.oidc.login import log_in_with_id_token, start_session_with_i
 from manager.access.policy import apply_policy
 from skep.api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce, derive_session_nonce
-from skep.api.types.access import AccessPolicy, Grant, User
-from skep.api.types.logins import (
+from skep.api.types.auth.access import AccessPolicy, Grant, User
+from skep.api.types.auth.logins import (
     IdTokenLoginRequest,
     IdTokenSessionRequest,
     LoginResponse,
     TokenResponse,
 )
-from skep.api.types.providers import JobRule, Provider
+from skep.api.types.auth.providers import JobRule, Provider
 from skep.client.login.keys import create_key_and_request
 from tests.fakes.id_tokens import KEYCLOAK, build_github_claims
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster

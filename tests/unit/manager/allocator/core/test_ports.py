@@ -9,7 +9,7 @@ from manager.state.objects.service import Service
 from protos.overlay import from_wire, to_wire
 from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig
-from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.types.services import ServiceSpec
 
 FIXED = PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80)

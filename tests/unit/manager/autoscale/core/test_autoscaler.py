@@ -7,7 +7,7 @@ import pytest
 from manager.autoscale.core.autoscaler import Autoscaler
 from manager.autoscale.core.reading import Reading, read_query_value
 from skep.api.labels.autoscale import AutoscalePolicy
-from skep.api.types.autoscale import Metric
+from skep.api.types.cluster.autoscale import Metric
 
 FAILING = Reading(metric=Metric.QUERY, target=1, error="refused")
 

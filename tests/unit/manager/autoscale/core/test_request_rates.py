@@ -5,7 +5,7 @@ import math
 import pytest
 
 from manager.autoscale.core.request_rates import GatewayNodes, RequestMeter
-from skep.api.types.gateway import ServiceRequests
+from skep.api.types.networking.gateway import ServiceRequests
 
 BOTH = GatewayNodes(frozenset({"a", "b"}))
 

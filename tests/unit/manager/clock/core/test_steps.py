@@ -19,7 +19,7 @@ from manager.state.objects.access import StoredCredential
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.task import Task
-from skep.api.types.access import Credential, CredentialKind
+from skep.api.types.auth.access import Credential, CredentialKind
 
 S = 10**9
 NOW = 1_700_000_000 * S

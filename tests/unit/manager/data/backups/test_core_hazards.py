@@ -4,7 +4,7 @@ import pytest
 
 from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
-from skep.api.types.stacks import StackRollbackRequest
+from skep.api.types.deploys.stacks import StackRollbackRequest
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack

@@ -14,8 +14,8 @@ from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict
 from skep.api.labels.volume_use import check_volume_labels
-from skep.api.types.replication import MemberRole
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.replication import MemberRole
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.groups import (
     ROWS,
     group,

@@ -8,10 +8,10 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, SkepError
-from skep.api.types.backups import ResetRequest
+from skep.api.types.data.backups import ResetRequest
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import BackUpVolume, CheckRepository, OpenRepository
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import BackUpVolume, CheckRepository, OpenRepository
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.data.backups.world import backup, env_file, volume
 from tests.unit.manager.orchestrator.claims.world import (

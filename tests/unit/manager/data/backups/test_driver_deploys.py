@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from manager.data.status.core.findings import check_data
 from manager.stacks.status import inspect_stack
+from skep.api.types.data.volume_steps import BackUpVolume
+from skep.api.types.deploys.stacks import DeployState, ServiceState, StackDefaults
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, ServiceState, StackDefaults
-from skep.api.types.volume_steps import BackUpVolume
 from skep.process.times import SECOND_NS
 from tests.unit.manager.data.backups.world import backup, env_file, volume
 from tests.unit.manager.orchestrator.claims.world import (

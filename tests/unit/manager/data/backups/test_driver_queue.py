@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from manager.data.operations.queries import cancel_operation
 from manager.data.status.core.problems import list_problems
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import BackUpVolume, CheckRepository
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import BackUpVolume, CheckRepository
 from tests.fakes.repositories import HANGING_DUMP
 from tests.unit.manager.data.backups.world import MINUTELY, volume
 from tests.unit.manager.orchestrator.claims.world import app

@@ -8,8 +8,8 @@ from manager.services.core.backup_settings import list_backup_settings
 from manager.state.objects.restore import RestorePoint
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.stacks import DeployState
-from skep.api.types.volume_steps import BackUpVolume, BackUpVolumes
+from skep.api.types.data.volume_steps import BackUpVolume, BackUpVolumes
+from skep.api.types.deploys.stacks import DeployState
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.orchestrator.claims.world import app, get_homes

@@ -6,7 +6,7 @@ import pytest
 
 from manager.data.backups.start import back_up_volumes
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.backups import BackupRequest
+from skep.api.types.data.backups import BackupRequest
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.unit.manager.data.backups.world import S3
 from tests.unit.manager.data.trials.world import TrialShop

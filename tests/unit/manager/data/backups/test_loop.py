@@ -10,9 +10,9 @@ from manager.data.repositories.core.records import forget_writer_id
 from manager.services.remove import remove_service
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import BackUpVolume, CheckRepository, ForgetSnapshots
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import BackUpVolume, CheckRepository, ForgetSnapshots
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.process.times import MINUTE_NS, from_api_time
 from tests.unit.manager.data.backups.world import MINUTELY, S3, backup, volume
 from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes, report_volumes

@@ -8,7 +8,7 @@ from manager.services.create import create_service
 from manager.services.update import update_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.containers import Mount
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.data.backups.world import backup, volume
 from tests.unit.manager.orchestrator.claims import world

@@ -11,11 +11,11 @@ from manager.inventory.reports import store_report
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.claim import Claim
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.access import AccessRole, Grant, RoleRule
-from skep.api.types.backups import ResetRequest
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume
-from skep.api.types.volume_operations import MoveRequest
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.auth.access import AccessRole, Grant, RoleRule
+from skep.api.types.data.backups import ResetRequest
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.data.volume_operations import MoveRequest
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.access.admission.harness import IN_SHOP, labels, mount, refused
 from tests.unit.manager.data.backups.world import backup, env_file, volume
 from tests.unit.manager.orchestrator.claims.world import app

@@ -11,8 +11,8 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.state.objects.backup import backup_record_id
 from manager.state.refs import get_cluster
-from skep.api.types.backups import BackupRequest, CheckRequest
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.data.backups import BackupRequest, CheckRequest
 from skep.api.types.secrets import SecretSpec
 from skep.process.times import DAY_NS
 from tests.fakes.repositories import FakeRepositories

@@ -6,7 +6,7 @@ from manager.data.cluster.core.summary import summarize_state
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import build_overview
 from manager.orchestrator.orphans import _build_orphan_change
-from skep.api.types.cluster_backups import RestoredCluster
+from skep.api.types.data.cluster_backups import RestoredCluster
 from skep.client.commands.cluster.repository import _describe_restore
 from tests.unit.manager.data.groups import (
     ROWS,

@@ -11,11 +11,11 @@ from manager.state.objects.backup import CLUSTER_STATE
 from manager.swarm.backup_file import AesGcmBackupCodec
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.cluster_images import ImageReport, ReportedImage
-from skep.api.types.stack_builds import format_built_from
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import BackUpImage, BackUpState
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import BackUpImage, BackUpState
+from skep.api.types.deploys.stack_builds import format_built_from
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.distribution.cluster_images import ImageReport, ReportedImage
 from tests.stateful.specs import KINDS, with_container
 from tests.unit.manager.data.cluster.world import APP, KEY
 

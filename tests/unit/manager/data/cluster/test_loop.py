@@ -6,7 +6,7 @@ from manager.data.repositories.core.records import forget_writer_id
 from manager.data.status.core.findings import check_data
 from manager.state.objects.backup import CLUSTER_STATE
 from manager.state.refs import get_cluster
-from skep.api.types.volume_steps import BackUpState
+from skep.api.types.data.volume_steps import BackUpState
 from tests.unit.manager.data.backups.world import MINUTELY, volume
 from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack

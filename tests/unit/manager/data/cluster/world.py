@@ -16,11 +16,11 @@ from manager.secrets.operations import create_object
 from manager.state.objects.image import LocalImage, local_image_id
 from manager.swarm.backup_file import AesGcmBackupCodec
 from skep.api.ids import new_object_id
-from skep.api.types import volume_steps as steps
-from skep.api.types.cluster_backups import ClusterSnapshot
-from skep.api.types.cluster_images import ImageReport, ReportedImage
+from skep.api.types.data import volume_steps as steps
+from skep.api.types.data.cluster_backups import ClusterSnapshot
+from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.distribution.cluster_images import ImageReport, ReportedImage
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.volume_operations import VolumeOperationKind
 from tests.fakes.repositories import FakeRepositories
 from tests.stateful import leader
 from tests.unit.manager.data.backups.world import S3, BackupShop, env_file

@@ -9,8 +9,8 @@ from manager.data.status.core.findings import list_advice
 from manager.orchestrator.claims.operations import list_claims
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.filters import Filters
-from skep.api.types.node_volumes import ReportedVolume
-from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.data.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
 from tests.unit.manager.data.groups import ROWS, groups_fixture  # noqa: F401 - a fixture
 
 STATES = {slot: f"shop_state-{slot}" for slot in ROWS}

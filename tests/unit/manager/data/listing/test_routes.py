@@ -9,7 +9,7 @@ from manager.state.objects.node import node_volume_id
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.principal import SYSTEM
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import NodeState
 from skep.process.times import DAY_NS, to_api_time

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeVolume, node_volume_id
 from skep.api.access.principal import SYSTEM
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.data.volume_listing import MeasuredVolume
 from skep.api.types.nodes import EngineDescription, NodeState
-from skep.api.types.volume_listing import MeasuredVolume
 from skep.api.wire_version import VERSION, build_version_plugins
 from skep.process.times import DAY_NS, to_api_time
 from tests.fakes.scoped_app import ScopedApp

@@ -11,10 +11,10 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.access.principal import SYSTEM
 from skep.api.recipes.inventory import NOT_COMPARED
-from skep.api.types.assignments import Confinement
-from skep.api.types.stacks import DeployState as S
-from skep.api.types.stacks import StackDeployRequest
-from skep.api.types.volume_steps import InstallVolume, StageDump
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.data.volume_steps import InstallVolume, StageDump
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import StackDeployRequest
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.major_upgrades.world import LOAD_S, members, single
 from tests.unit.manager.orchestrator.claims.world import app

@@ -7,7 +7,7 @@ from functools import partial
 
 from skep.api.frames import Stream, pack_frame
 from skep.api.recipes.inventory import COMPARED
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.api.types.tasks import TaskState
 from tests.fakes.tunnels import FakeStream
 from tests.stateful.invariants import image_of

@@ -13,12 +13,12 @@ from manager.orchestrator.claims.operations import release_claim
 from manager.rollouts.core.machine import RolloutCommand
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.errors import Conflict
+from skep.api.types.data.restores import RecoveryRequest
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.restores import RecoveryRequest
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.moves.world import LOGS, PG, shop
 from tests.unit.manager.orchestrator.claims.world import app, volume

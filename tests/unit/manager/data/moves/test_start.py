@@ -7,10 +7,10 @@ import pytest
 from manager.data.moves.start import move_volumes
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.containers import Mount
+from skep.api.types.data.volume_operations import MoveRequest
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.services import GlobalService, ServiceMode
-from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import Placement
-from skep.api.types.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
 from tests.unit.manager.orchestrator.claims.world import (
     app,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from manager.data.moves.start import move_volumes
+from skep.api.types.data.volume_operations import MoveRequest
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
 from tests.stateful.data.cluster import DataCluster
 from tests.unit.manager.orchestrator.claims.world import app, volume

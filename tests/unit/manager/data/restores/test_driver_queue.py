@@ -7,8 +7,8 @@ from manager.data.operations.core.machine import start_operation
 from manager.data.repositories.core.access import load_repository
 from manager.data.repositories.core.queue import explain_wait
 from manager.state.objects.volume_operation import VolumeOperation
-from skep.api.types.backups import BackupRequest
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.backups import BackupRequest
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 

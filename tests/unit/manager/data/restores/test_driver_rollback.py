@@ -8,10 +8,10 @@ from manager.data.operations.core.machine import request_cancellation
 from manager.data.operations.queries import inspect_operation
 from manager.data.status.core.problems import list_problems
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.data.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.tasks import RestartCondition, RestartPolicy
-from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, MeasuredVolume
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.restores.world import FETCH_S, find_other
 from tests.unit.manager.orchestrator.claims.world import app, get_homes, list_running_nodes, volume
 

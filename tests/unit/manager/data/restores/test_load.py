@@ -11,11 +11,11 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL
 from skep.api.recipes.inventory import COMPARED, DIFFERENCE, NOT_COMPARED, PERMITS_DIFFERENCES
+from skep.api.types.cluster.runs import LEASE_S
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.runs import LEASE_S
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import FetchSnapshot
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import FetchSnapshot
 from tests.unit.manager.access.admission.harness import refused
 from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S, end
 from tests.unit.manager.orchestrator.claims.world import app, get_homes, volume

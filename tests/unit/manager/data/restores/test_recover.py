@@ -12,10 +12,10 @@ from manager.services.remove import remove_service
 from manager.state.objects.backup import GoodBackup, VolumeBackup, backup_record_id
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.containers import Mount
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import ListSnapshots
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.tasks import Placement, TaskState
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import ListSnapshots
 from tests.unit.manager.data.restores.copies import keep_copy
 from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import (

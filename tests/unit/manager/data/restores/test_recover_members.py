@@ -11,8 +11,8 @@ from manager.state.queries.volume_ids import (
     is_backup_outdated,
 )
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import FetchSnapshot
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import FetchSnapshot
 from tests.unit.manager.data.groups import (
     ROWS,
     groups_fixture,  # noqa: F401 - a fixture

@@ -7,11 +7,11 @@ import pytest
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import CheckInstall, FetchSnapshot
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import GlobalService, ServiceMode
-from skep.api.types.stacks import StackDefaults
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import CheckInstall, FetchSnapshot
 from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import mount
 from tests.unit.manager.data.restores.world import FETCH_S, find_other

@@ -9,8 +9,8 @@ import pytest
 from manager.data.operations.queries import render_operation
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
-from skep.api.types.volume_steps import InstallVolume
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_steps import InstallVolume
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.groups import (
     DAMAGED,

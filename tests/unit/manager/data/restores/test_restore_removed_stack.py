@@ -7,9 +7,9 @@ import pytest
 from manager.services.remove import remove_service
 from manager.stacks.status import inspect_stack
 from skep.api.errors import Conflict
-from skep.api.types.stacks import DeployState
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.tasks import RestartPolicy, TaskState
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S
 from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes, volume
 from tests.unit.manager.orchestrator.core.world import job

@@ -13,7 +13,7 @@ from skep.api.access.table import find_operation
 from skep.api.errors import InvalidArgument
 from skep.api.http.principals import ACCESS_KEY
 from skep.api.http.query import Arguments
-from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
+from skep.api.types.data.restores import RecoveryRequest, VolumeRestoreRequest
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
 

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from manager.data.restores.restore import restore_volume
 from skep.api.errors import Conflict, NotFound
-from skep.api.types.restores import VolumeRestoreRequest
-from skep.api.types.volume_steps import ListSnapshots
+from skep.api.types.data.restores import VolumeRestoreRequest
+from skep.api.types.data.volume_steps import ListSnapshots
 from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.access.admission.harness import refused
 from tests.unit.manager.data.restores.copies import choose

@@ -6,7 +6,7 @@ from manager.data.backups.core.records import record_failure
 from manager.data.backups.core.upkeep import list_expired_ids
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from manager.state.queries.downtimes import record_downtime
-from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.data.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.process.times import DAY_NS, from_api_time
 from tests.unit.manager.data.restores.copies import choose, record
 from tests.unit.manager.orchestrator.claims.world import app, volume

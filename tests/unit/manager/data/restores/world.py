@@ -18,9 +18,9 @@ from manager.data.restores.snapshots import list_snapshots
 from manager.inventory.reports import store_report
 from manager.state.queries.targets import is_live_task
 from manager.state.refs import get_cluster
-from skep.api.types import volume_steps as steps
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume
-from skep.api.types.restores import RecoveryRequest, VolumeRestoreRequest
+from skep.api.types.data import volume_steps as steps
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.data.restores import RecoveryRequest, VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from skep.process.times import HOUR_NS, to_api_time
 from tests.fakes.tunnels import FakeStream, FakeTunnels

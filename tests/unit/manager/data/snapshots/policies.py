@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 
 
 def build_policy(**stacks):

@@ -13,9 +13,9 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy
-from skep.api.types.restores import SnapshotSelection, VolumeRestoreRequest
-from skep.api.types.volume_steps import ForgetSnapshots
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.data.restores import SnapshotSelection, VolumeRestoreRequest
+from skep.api.types.data.volume_steps import ForgetSnapshots
 from tests.unit.manager.data.backups.world import S3, BackupShop, backup, volume
 from tests.unit.manager.data.snapshots.policies import build_policy
 from tests.unit.manager.orchestrator.claims.world import app

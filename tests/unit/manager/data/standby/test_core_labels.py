@@ -11,8 +11,8 @@ from manager.data.standby.core.passes import explain_pause
 from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.containers import Mount
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.wire_version import build_version_plugins
 from skep.process.times import MINUTE_NS, SECOND_NS
 from tests.stateful.cluster import NODES

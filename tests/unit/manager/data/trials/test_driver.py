@@ -9,8 +9,8 @@ from manager.data.restores.snapshots import list_snapshots
 from manager.state.core.additions import FIELDS
 from skep.api.errors import Conflict, NotFound
 from skep.api.ids import new_object_id
-from skep.api.types import volume_steps as steps
 from skep.api.types.containers import Mount
+from skep.api.types.data import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState

@@ -7,7 +7,7 @@ from manager.data.restores.snapshots import list_snapshots
 from manager.data.status.core.proof_inputs import find_proven_ns
 from manager.state.refs import get_cluster
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types import volume_steps as steps
+from skep.api.types.data import volume_steps as steps
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.data.trials.world import FAILED, plan_restore

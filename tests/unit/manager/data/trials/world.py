@@ -10,8 +10,8 @@ from manager.data.restores.restore import restore_volume
 from manager.data.status.core.problems import list_problems
 from manager.data.trials.loop import run_trial_schedules
 from manager.data.trials.routes import try_backup
-from skep.api.types import volume_steps as steps
-from skep.api.types.restores import VolumeRestoreRequest
+from skep.api.types.data import volume_steps as steps
+from skep.api.types.data.restores import VolumeRestoreRequest
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.data.backups.world import BackupShop, backup, volume
 from tests.unit.manager.orchestrator.claims.world import app

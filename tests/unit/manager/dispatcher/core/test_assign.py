@@ -17,7 +17,7 @@ from manager.state.objects.meta import StoredObject
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
-from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.configs import ConfigReference, ConfigSpec
 from skep.api.types.container_spec import ContainerSpec

@@ -3,7 +3,7 @@
 import pytest
 
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
-from skep.api.types.overlay import OverlayService, canary_side_id
+from skep.api.types.networking.overlay import OverlayService, canary_side_id
 
 
 @pytest.mark.parametrize(("is_new", "counts"), [(True, (0, 2)), (False, (2, 0))])

@@ -9,9 +9,9 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.labels.table.http_options import HTTP_ALLOWED_ADDRESSES
 from skep.api.types.cluster_networks import Endpoint, PortConfig
-from skep.api.types.gateway import HttpRoute
-from skep.api.types.overlay import OverlayService
-from skep.api.types.readiness import ReadinessReport
+from skep.api.types.deploys.readiness import ReadinessReport
+from skep.api.types.networking.gateway import HttpRoute
+from skep.api.types.networking.overlay import OverlayService
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec, TaskStatus
 

@@ -15,8 +15,8 @@ from manager.dispatcher.core.statuses import (
     limit_readiness,
 )
 from manager.state.objects.task import Task
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.readiness import MAX_PORTS, ReadinessReport
+from skep.api.types.deploys.readiness import MAX_PORTS, ReadinessReport
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 

@@ -20,7 +20,7 @@ from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
-from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_PEM_BYTES
+from skep.api.types.networking.gateway import MAX_HOSTS_PER_LABEL, MAX_PEM_BYTES
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import WebCertificate, make_certificate

@@ -14,8 +14,8 @@ from manager.services.remove import remove_service
 from manager.state.core.tables import SECRETS
 from manager.state.core.watch import WatchFilter
 from skep.api.access.principal import SYSTEM
-from skep.api.types.gateway import HostCertificate, HttpRoute
-from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.networking.gateway import HostCertificate, HttpRoute
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.types.secrets import SecretSpec
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec

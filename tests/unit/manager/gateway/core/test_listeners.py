@@ -9,7 +9,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
 from skep.api.labels.check import check_labels
 from skep.api.labels.row import LabelScope
-from skep.api.types.gateway import ListenerSettings
+from skep.api.types.networking.gateway import ListenerSettings
 from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 
 

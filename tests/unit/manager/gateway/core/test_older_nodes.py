@@ -8,8 +8,8 @@ from manager.services.create import create_service
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from protos.overlay import from_wire, to_wire
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.gateway import HostRule, HttpRoute
-from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.networking.gateway import HostRule, HttpRoute
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.wire_version import build_version_plugins
 from tests.unit.manager.dispatcher.overlay_harness import on_net, overlay_harness
 

@@ -12,7 +12,7 @@ from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.stacks import StackRollbackRequest
+from skep.api.types.deploys.stacks import StackRollbackRequest
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
 
 OPEN = {"skep.http.port": "80,81"}

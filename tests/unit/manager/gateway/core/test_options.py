@@ -13,8 +13,8 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.labels.guards import keep_guards
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.gateway import HostRule
-from skep.api.types.http_options import NO_OPTIONS, HttpOptions, PasswordFile, RateLimit
+from skep.api.types.networking.gateway import HostRule
+from skep.api.types.networking.http_options import NO_OPTIONS, HttpOptions, PasswordFile, RateLimit
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from tests.fakes.acme import https_cluster, https_spec

@@ -7,7 +7,7 @@ from manager.gateway.core.status import build_gateway_status
 from manager.monitoring.metrics import build_certificate_gauges
 from manager.services.remove import remove_service
 from manager.state.queries.node_status import mark_down
-from skep.api.types.gateway import GatewayReport, RouteStatus
+from skep.api.types.networking.gateway import GatewayReport, RouteStatus
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate

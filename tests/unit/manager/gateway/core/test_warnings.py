@@ -10,7 +10,7 @@ from manager.state.objects.config import Config
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference, ConfigSpec
 from skep.api.types.containers import Mount
-from skep.api.types.gateway import GatewayReport
+from skep.api.types.networking.gateway import GatewayReport
 from skep.api.types.secrets import FileTarget
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import ContainerSpec

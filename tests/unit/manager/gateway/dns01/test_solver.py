@@ -13,8 +13,8 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, remove_object
 from manager.services.remove import remove_service
 from skep.api.errors import InvalidArgument, SkepError
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.dns_zones import APEX, CHALLENGE, WILDCARD, format_zone
 from tests.unit.manager.gateway.core.certificates import rotate

@@ -1,7 +1,7 @@
 """The leader's table of health reports."""
 
 from manager.health.core.reports import HealthReports
-from skep.api.types.node_health import (
+from skep.api.types.monitoring.node_health import (
     MAX_BROKEN_PATHS,
     BrokenPath,
     HealthReport,

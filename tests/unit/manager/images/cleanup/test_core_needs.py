@@ -9,8 +9,8 @@ from manager.images.core.needed import SpecImage
 from skep.api.access.image_namespaces import get_namespace
 from skep.api.access.scopes import build_implied_scope
 from skep.api.filters import Filters, InvalidFilter
-from skep.api.types.assignments import Confinement
-from skep.api.types.image_cleanup import ImageNeed, StoredImage, StoredName
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.distribution.image_cleanup import ImageNeed, StoredImage, StoredName
 from tests.unit.manager.images.world import REPOSITORY, create, digest, pin, update, web
 
 SHOP = get_namespace([build_implied_scope("shop").Name])

@@ -2,8 +2,8 @@
 
 from manager.images.cleanup.core.leases import REMOVAL_S
 from manager.images.cleanup.judge import ImageJudge
-from skep.api.types.cluster_images import ImageQuery
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery, StoredImage, StoredName
+from skep.api.types.distribution.cluster_images import ImageQuery
+from skep.api.types.distribution.image_cleanup import ImageNeed, NeedQuery, StoredImage, StoredName
 from tests.unit.manager.images.world import REPOSITORY, create, digest, web
 
 NODE_IDS = ("w1", "w2", "w3")

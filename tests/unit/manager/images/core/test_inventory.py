@@ -4,7 +4,11 @@ import pytest
 
 from manager.images.core.inventory import ImageInventory
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_images import MAX_REPORTED_IMAGES, ImageReport, ReportedImage
+from skep.api.types.distribution.cluster_images import (
+    MAX_REPORTED_IMAGES,
+    ImageReport,
+    ReportedImage,
+)
 
 WEB = "docker.io/library/web"
 

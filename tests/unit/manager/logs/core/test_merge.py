@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from manager.logs.core import merge as merge_module
 from manager.logs.core.merge import BUFFER_BYTES, CHUNK_BYTES, WINDOW_S, LogMerge, Source
-from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
+from skep.api.types.monitoring.logs import LIVE_WATERMARK_NS, LogPosition
 
 
 def add_source(merge: LogMerge, watermark_ns: int = 0) -> Source:

@@ -15,8 +15,8 @@ from manager.services.create import create_service
 from manager.services.remove import remove_service
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import Mount
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import FindingLevel as Level
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import KINDS, with_container
 

@@ -12,9 +12,9 @@ from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficVerdicts
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from skep.api.types.gateway import RequestCount
+from skep.api.types.monitoring.traffic import TaskTraffic, TrafficReport
+from skep.api.types.networking.gateway import RequestCount
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.types.traffic import TaskTraffic, TrafficReport
 from skep.process.times import SECOND_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node

@@ -26,8 +26,8 @@ from protos.skep.v1.tunnel_pb2 import ResponseHead
 from skep.api.access.principal import SYSTEM
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, Unavailable
-from skep.api.types.cluster_events import BOOKMARK, ClusterEvent
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.cluster_events import BOOKMARK, ClusterEvent
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.clock import SystemClock
 from tests.fakes.small_cluster import small_cluster, worker_node

@@ -17,8 +17,8 @@ from manager.rollouts.core.machine import RolloutCommand
 from skep.api.access.principal import SYSTEM
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.cluster_events import BOOKMARK, ClusterEvent
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.monitoring.cluster_events import BOOKMARK, ClusterEvent
 from skep.api.types.nodes import DrainRequest
 from tests.fakes.access import build_rights
 from tests.unit.manager.autoscale.simulation import QUERY, stack_spec

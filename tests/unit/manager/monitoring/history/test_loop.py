@@ -8,7 +8,7 @@ from manager.monitoring.history.loop import HistoryLoop
 from manager.monitoring.history.rpc import HistoryService
 from manager.reporting.history import History, HistoryStep, pack_traffic, pack_usage
 from skep.api.errors import Unavailable
-from skep.api.types.usage import Usage
+from skep.api.types.monitoring.usage import Usage
 from tests.fakes.clock import FakeClock
 
 NOW_S = 1_700_000_100  # a multiple of 300

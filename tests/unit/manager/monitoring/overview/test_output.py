@@ -13,7 +13,7 @@ from skep.api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from skep.api.access.scopes import ScopeIndex
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 from skep.api.types.container_spec import ContainerSpec, SecretReference
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import TaskSpec

@@ -10,10 +10,10 @@ from urllib.parse import urlencode
 
 from manager.monitoring.stats.loop import StatsLoop
 from manager.reporting.stats_store import StatsStore
-from skep.api.types.gateway import RequestCount
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.traffic import TaskTraffic, TrafficReport
-from skep.api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.traffic import TaskTraffic, TrafficReport
+from skep.api.types.monitoring.usage import Usage, UsageReport, UsageSample
+from skep.api.types.networking.gateway import RequestCount
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster
 from tests.support.api_harness import ApiHarness

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from manager.health.core.reports import HealthReports
-from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
-from skep.api.types.usage import UsageReport
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.monitoring.usage import UsageReport
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
 
 

@@ -18,9 +18,9 @@ from manager.state.queries.node_status import mark_down
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.auth.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from skep.api.types.cluster_networks import Endpoint, PortConfig
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.clock import SystemClock
 from tests.fakes.manager_app import ManagerApp, create_test_app

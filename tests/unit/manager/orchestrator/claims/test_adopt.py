@@ -8,7 +8,7 @@ from manager.orchestrator.claims.adopt import adopt
 from manager.orchestrator.claims.operations import ClaimInUse
 from manager.services.remove import remove_service
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from tests.stateful.cluster import NODES
 from tests.unit.manager.orchestrator.claims.world import (
     app,

@@ -9,11 +9,11 @@ from manager.data.moves.start import move_volumes
 from manager.orchestrator.claims.operations import move_claim
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
-from skep.api.types.backups import BackupRequest
-from skep.api.types.restores import RestorePlan
+from skep.api.types.data.backups import BackupRequest
+from skep.api.types.data.restores import RestorePlan
+from skep.api.types.data.volume_operations import MoveRequest
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import MoveRequest
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.data.groups import Groups, group
 from tests.unit.manager.data.restores.world import FETCH_S, end
 from tests.unit.manager.data.standby.copies import STANDBY, place

@@ -18,11 +18,11 @@ from manager.state.queries.node_status import mark_paused
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.claims import EXCLUSIVE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.data.claims import EXCLUSIVE_LABEL
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, StackDefaults
 from skep.api.types.tasks import Placement
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks

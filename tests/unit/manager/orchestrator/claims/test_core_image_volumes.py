@@ -8,10 +8,10 @@ from manager.data.listing.core.removal import plan_removal
 from manager.services.core.backup_mounts import list_labelled_mounts
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.errors import Conflict
+from skep.api.types.data.volume_listing import VolumeRemoveRequest
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_listing import VolumeRemoveRequest
 from tests.unit.manager.data.groups import (
     group,
     groups_fixture,  # noqa: F401 - a fixture

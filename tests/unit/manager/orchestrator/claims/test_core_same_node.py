@@ -5,11 +5,11 @@ import pytest
 from manager.orchestrator.claims.core.split_stacks import check_split_stacks
 from skep.api.errors import Conflict
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.data.volume_operations import VolumeOperationPhase
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
-from skep.api.types.volume_operations import VolumeOperationPhase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.moves.world import LOGS, PG, shop
 from tests.unit.manager.orchestrator.claims.world import (

@@ -12,9 +12,9 @@ from manager.state.objects.task import OneOff
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.table.databases import DATABASE
-from skep.api.types.claims import SINGLE_LABEL
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
-from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSpec
+from skep.api.types.data.claims import SINGLE_LABEL
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSpec
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.claims.world import (
     app,

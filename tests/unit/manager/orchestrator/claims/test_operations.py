@@ -15,7 +15,7 @@ from manager.orchestrator.claims.operations import (
     release_claim,
 )
 from manager.services.create import create_service
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.data.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks

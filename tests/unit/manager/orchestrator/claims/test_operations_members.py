@@ -11,7 +11,7 @@ from manager.state.queries.volume_ids import (
     find_valid_backup,
 )
 from skep.api.errors import Conflict
-from skep.api.types.volume_listing import VolumeRemoveRequest
+from skep.api.types.data.volume_listing import VolumeRemoveRequest
 from tests.unit.manager.data.groups import (
     ROWS,
     groups_fixture,  # noqa: F401 - a fixture

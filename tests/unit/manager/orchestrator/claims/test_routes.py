@@ -7,7 +7,7 @@ from urllib.parse import unquote
 import pytest
 
 from manager.orchestrator.claims.routes import respond_with_warnings
-from skep.api.types.claims import WARNING_HEADER
+from skep.api.types.data.claims import WARNING_HEADER
 
 
 @pytest.mark.parametrize(

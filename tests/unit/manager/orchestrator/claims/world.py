@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from manager.inventory.reports import store_report
 from manager.orchestrator.claims.operations import list_claims, release_claim
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume
 from skep.api.types.nodes import Platform
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.claims import check_volumes_stay_on_one_node

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.state.queries.targets import is_target
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from tests.stateful.invariants import image_of
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas

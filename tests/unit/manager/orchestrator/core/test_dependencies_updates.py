@@ -11,9 +11,9 @@ from manager.services.update import roll_back_service
 from manager.state.queries.targets import is_target
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.contents import RotationState
+from skep.api.types.deploys.contents import RotationState
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.dependencies import (

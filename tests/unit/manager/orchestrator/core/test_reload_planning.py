@@ -23,8 +23,8 @@ from manager.tasks.queries import list_tasks
 from manager.tasks.render import to_api
 from skep.api.filters import Filters
 from skep.api.labels.table.secrets import CHANGE_MODE
-from skep.api.types.assignments import AssignedSecret
-from skep.api.types.contents import PlannedUpdate, UpdateAction
+from skep.api.types.cluster.assignments import AssignedSecret
+from skep.api.types.deploys.contents import PlannedUpdate, UpdateAction
 from skep.api.types.nodes import NodeState
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceMode, UpdateConfig, UpdateState

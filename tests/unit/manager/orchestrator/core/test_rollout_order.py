@@ -7,8 +7,8 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import inspect_rollout
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState
 from skep.client.core.promotion import select_promotions
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.dependencies import (

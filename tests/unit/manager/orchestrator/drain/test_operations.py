@@ -10,8 +10,8 @@ from manager.orchestrator.drain.operations import build_plan, drain_node, inspec
 from manager.stacks.deploy import deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 from skep.api.types.nodes import DrainRequest
-from skep.api.types.stacks import StackDeployRequest, StackSpec
 from tests.stateful.cluster import Cluster
 from tests.unit.manager.inventory.world import create, get_nodes, with_placement, with_volume
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas, spec

@@ -8,9 +8,9 @@ from manager.promotion.core.copies import plan_image_copies
 from manager.state.refs import get_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
-from skep.api.types.cluster_images import ImageReport, ReportedImage
+from skep.api.types.deploys.promotion import PromotedImage, PromotionRequest
+from skep.api.types.distribution.cluster_images import ImageReport, ReportedImage
 from skep.api.types.nodes import Platform
-from skep.api.types.promotion import PromotedImage, PromotionRequest
 from skep.api.types.tasks import Placement
 from tests.unit.manager.stacks.built import DIGEST, set_node
 from tests.unit.manager.stacks.harness import service, stack

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from skep.api.types.connections import ConnectionCount as Count
+from skep.api.types.deploys.connections import ConnectionCount as Count
 from tests.fakes.service_cluster import ServiceCluster
 
 STEPS = {"strategy": "canary", "steps": "25:20s,100", "bake": "20s", "interval": "1s"}

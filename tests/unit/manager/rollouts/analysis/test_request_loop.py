@@ -10,7 +10,7 @@ from manager.rollouts.operations import control_rollout
 from manager.services.revisions import retry_rollout
 from manager.state.objects.rollout import RolloutState
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
+from skep.api.types.networking.gateway import RequestCount, Side, SideRequestCount, StatusClass
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway
 from tests.fakes.service_cluster import service_cluster

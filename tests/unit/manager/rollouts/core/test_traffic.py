@@ -8,7 +8,7 @@ from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
 from skep.api.labels.table.rollout_requests import ROLLOUT_COOKIE, ROLLOUT_HEADER, ROLLOUT_STICKY
-from skep.api.types.gateway import RequestField
+from skep.api.types.networking.gateway import RequestField
 
 HEADER, COOKIE, STICKY = ROLLOUT_HEADER.name, ROLLOUT_COOKIE.name, ROLLOUT_STICKY.name
 ROLLOUT = Rollout(id="web", canary=2, steps=[Step(0), Step(100)], state=RolloutState.HOLDING)

@@ -9,7 +9,7 @@ from manager.rollouts.operations import control_rollout, get_rollout_series
 from manager.rollouts.series import loop
 from manager.services.remove import remove_service
 from manager.services.revisions import retry_rollout
-from skep.api.types.rollouts import RolloutSeries
+from skep.api.types.deploys.rollouts import RolloutSeries
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -13,8 +13,8 @@ from manager.secrets.operations import create_object
 from manager.secrets.queries import inspect_rotation
 from manager.state.core.transaction import Transaction
 from manager.state.queries.node_status import mark_disk_fault
-from skep.api.types.contents import RotationState, ServiceRotation
-from skep.api.types.readiness import READINESS_CHECK_LABEL, ReadinessCheck, ReadinessReport
+from skep.api.types.deploys.contents import RotationState, ServiceRotation
+from skep.api.types.deploys.readiness import READINESS_CHECK_LABEL, ReadinessCheck, ReadinessReport
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import Placement, TaskState, TaskStatus

@@ -4,7 +4,7 @@ import pytest
 
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem, TrafficVerdicts
 from manager.secrets.core.requests import assess_requests
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.overview import FindingLevel
 from skep.process.times import SECOND_NS
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.secrets.harness import rotate, start, wait_for_tasks

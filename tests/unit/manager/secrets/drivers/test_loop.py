@@ -19,7 +19,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.remove import remove_service
 from skep.api.access.principal import SYSTEM
 from skep.api.plugins.discovery import PluginDirectories
-from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster.assignments import AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec

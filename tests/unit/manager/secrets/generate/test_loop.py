@@ -15,7 +15,7 @@ from manager.services.create import create_service
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.stateful.invariants import live_tasks

@@ -16,10 +16,15 @@ from skep.api.access.principal import SYSTEM
 from skep.api.access.table import find_operation
 from skep.api.env_files import parse_env_secret
 from skep.api.ids import new_object_id
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.sealed_secrets import ResealRequest, SealedLine, SealedSecret, SealRequest
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.deploys.sealed_secrets import (
+    ResealRequest,
+    SealedLine,
+    SealedSecret,
+    SealRequest,
+)
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackDeployRequest, StackSpec
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackSpec
 from tests.fakes.access import build_rights
 from tests.unit.manager.stacks.harness import service
 

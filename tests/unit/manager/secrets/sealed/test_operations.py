@@ -16,7 +16,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.derived_names import derive_name
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from skep.api.sealed_values import parse_sealed_value
-from skep.api.types.contents import ContentVersion
+from skep.api.types.deploys.contents import ContentVersion
 from skep.api.types.secrets import SecretSpec
 from tests.unit.manager.secrets.sealed.harness import (
     deploy_sealed,

@@ -12,9 +12,9 @@ from manager.stacks.core.refusals import StackRefused
 from manager.stacks.deploy import deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
+from skep.api.types.deploys.stacks import StackDeployRequest, StackDeployResponse, StackSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
-from skep.api.types.stacks import StackDeployRequest, StackDeployResponse, StackSpec
 from skep.vault.errors import VaultSealed
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster

@@ -6,9 +6,9 @@ import pytest
 
 from manager.services.core.spec_diff import diff_revisions
 from skep.api.errors import NotFound
-from skep.api.types.revisions import RevisionDiff
+from skep.api.types.deploys.revisions import RevisionDiff
+from skep.api.types.deploys.stacks import FieldChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import FieldChange
 
 A, B = ServiceSpec(Labels={"tier": "a"}), ServiceSpec(Labels={"tier": "b"})
 REVISIONS = {

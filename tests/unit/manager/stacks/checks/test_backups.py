@@ -6,7 +6,7 @@ from manager.stacks.checks.backups import iter_standby_hazards
 from manager.stacks.manual_rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.types.containers import Mount, VolumeOptions
-from skep.api.types.stacks import StackRollbackRequest
+from skep.api.types.deploys.stacks import StackRollbackRequest
 from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.harness import stack
 

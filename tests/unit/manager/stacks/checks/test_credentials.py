@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.stacks.harness import stack

@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.api.types.stack_builds import VolumeFiles, format_built_files
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stack_builds import VolumeFiles, format_built_files
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.unit.manager.stacks.built import built, volume
 from tests.unit.manager.stacks.harness import stack
 

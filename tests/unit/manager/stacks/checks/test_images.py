@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.errors import SkepError
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.unit.manager.stacks.harness import service, stack
 
 TAG = "registry.example.com/web:1"

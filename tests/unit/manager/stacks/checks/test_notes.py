@@ -6,9 +6,9 @@ import pytest
 
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import HealthConfig, Mount
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.deploys.stacks import StackDefaults
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import StackDefaults
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.stacks.harness import stack

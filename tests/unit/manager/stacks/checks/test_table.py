@@ -13,9 +13,9 @@ from manager.stacks.plan.deploy import DeployInputs, make_plan
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stacks import DeployState, StackDefaults, StackDeployRequest
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.orchestrator.core.world import job

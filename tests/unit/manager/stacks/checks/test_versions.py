@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from skep.api.types.containers import Mount
-from skep.api.types.image_settings import ImageSettings
-from skep.api.types.stacks import DeployPhase, StackDefaults
+from skep.api.types.deploys.stacks import DeployPhase, StackDefaults
+from skep.api.types.distribution.image_settings import ImageSettings
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.major_upgrades.world import DECLARED, Upgrades, members, single
 from tests.unit.manager.orchestrator.claims.world import app, volume

@@ -9,7 +9,7 @@ from manager.stacks.status import inspect_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.first_starts import FIRST_START_LABEL, WAIT_LIMIT_LABEL
-from skep.api.types.stacks import DeployState, StackRollbackRequest
+from skep.api.types.deploys.stacks import DeployState, StackRollbackRequest
 from skep.api.types.tasks import UNHEALTHY
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.orchestrator.claims.world import app

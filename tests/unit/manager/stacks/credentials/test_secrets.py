@@ -22,10 +22,15 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.containers import Mount
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import (
+    StackDefaults,
+    StackRollbackPlan,
+    StackRollbackRequest,
+    StackSpec,
+)
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState as S
-from skep.api.types.stacks import StackDefaults, StackRollbackPlan, StackRollbackRequest, StackSpec
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.orchestrator.core.world import replicas

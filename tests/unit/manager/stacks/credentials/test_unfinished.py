@@ -7,8 +7,8 @@ from manager.stacks.manual_rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
 from skep.api.types.containers import Mount
-from skep.api.types.stacks import DeployState as S
-from skep.api.types.stacks import StackDefaults, StackRollbackRequest
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import StackDefaults, StackRollbackRequest
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import job, replicas

@@ -14,8 +14,8 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import SkepError
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK
 from skep.api.types.containers import Mount
-from skep.api.types.stacks import DeployState as S
-from skep.api.types.stacks import StackDefaults, StackRollbackRequest
+from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import StackDefaults, StackRollbackRequest
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas

@@ -16,8 +16,14 @@ from manager.services.remove import remove_service
 from manager.stacks.status import inspect_stack, list_stacks
 from skep.api.access.principal import SYSTEM
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.deploys.stacks import (
+    DeployPhase,
+    DeployState,
+    ServiceState,
+    StackDefaults,
+    StackSpec,
+)
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import DeployPhase, DeployState, ServiceState, StackDefaults, StackSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import image_of, live_tasks

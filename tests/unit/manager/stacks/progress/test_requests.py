@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from manager.raft.leadership import ApiRequest
 from manager.routing.local_call import serve_local
 from manager.stacks.status import inspect_errors
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from tests.fakes.manager_app import create_test_app
 from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import CANARY, service, stack

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.services.revisions import NoSuchRevision
 from manager.stacks.rollback.service import plan_service_rollback
 from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.revisions import ServiceRollbackPlan
+from skep.api.types.deploys.revisions import ServiceRollbackPlan
 from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.harness import Shop, service, stack
 

@@ -12,8 +12,8 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.rollback.table import KeptCredentials, RollbackCause, get_rollback_policy
 from manager.stacks.rules import read_rules
 from skep.api.access.principal import SYSTEM
+from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.specs import content_values
 from tests.unit.manager.orchestrator.core.world import job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack

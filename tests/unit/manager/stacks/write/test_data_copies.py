@@ -7,11 +7,11 @@ from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.upgrades.core.features import DATA_COPIES, WriteRequest, find_missing_feature
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import AccessPolicy
+from skep.api.types.auth.access import AccessPolicy
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.deploys.stacks import DeployState, StackDeployRequest, StackSpec
 from skep.api.types.services import ReplicatedJob, ServiceMode
-from skep.api.types.stacks import DeployState, StackDeployRequest, StackSpec
 from skep.client.policy_file import read_policy_file
 from tests.manual.pages import example
 from tests.unit.manager.access.admission.harness import Teams, refused

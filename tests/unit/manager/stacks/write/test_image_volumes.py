@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.unit.manager.stacks.releases import release
 
 

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.deploys.stacks import DeployState, StackSpec
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import DeployState, StackSpec
 from tests.unit.manager.access.admission.harness import Teams
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job

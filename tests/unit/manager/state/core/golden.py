@@ -56,7 +56,7 @@ from manager.state.objects.standby_copy import CopiedVolume, StandbyCopy
 from manager.state.objects.task import TaskNetwork
 from manager.state.objects.volume import Volume
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
-from skep.api.types.access import (
+from skep.api.types.auth.access import (
     AccessPolicy,
     AccessScope,
     Credential,
@@ -67,13 +67,13 @@ from skep.api.types.access import (
 )
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
+from skep.api.types.distribution.trust import CosignSigner, Signer, TrustPolicy, TrustRule
 from skep.api.types.nodes import NodeRole, NodeSpec
 from skep.api.types.objects import Annotations, Driver
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.swarm import SwarmSpec
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.types.trust import CosignSigner, Signer, TrustPolicy, TrustRule
 from tests.unit.manager.state.core.builders import node, service, state_after, task
 
 GOLDEN_DIRECTORY = Path(__file__).parents[5] / "tests" / "data" / "store"

@@ -33,7 +33,7 @@ from skep.api.labels.check import MistypedLabel, check_labels
 from skep.api.labels.http import HttpSettings, http_settings
 from skep.api.labels.row import LabelScope
 from skep.api.types.cluster_networks import NetworkSpec
-from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
+from skep.api.types.networking.overlay import NetworkUpdate, OverlayUpdate
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.scheduler.core.scopes import may_run_on
 from manager.stacks.core.refusals import StackRefused
-from skep.api.types.stacks import DeployState
+from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.access.admission.harness import (
     CANARY,

@@ -9,7 +9,7 @@ from manager.secrets.operations import create_object, remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rotate import rotate_secret_or_config
 from skep.api.cluster_errors import NoSuchSecret
-from skep.api.types.contents import Cause
+from skep.api.types.deploys.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster

@@ -15,10 +15,10 @@ from manager.orchestrator.claims.operations import resolve_claims
 from manager.state.objects.claim import Claim
 from manager.state.queries.volume_ids import find_backup_record
 from skep.api.labels.table.notifications import ALERT_RECEIVER
-from skep.api.types.node_volumes import InventoryReport, ReportedVolume
-from skep.api.types.overview import FindingLevel
-from skep.api.types.restores import VolumeRestoreRequest
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.data.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.data.restores import VolumeRestoreRequest
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.overview import FindingLevel
 from tests.unit.manager.access.admission.harness import labels, mount, refused, replicas
 from tests.unit.manager.data.backups.world import S3, BackupShop, backup, volume
 from tests.unit.manager.orchestrator.claims.world import app, list_running_nodes

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from agent.wireguard.core.updates import merge_update
 from manager.wireguard.core.peer_table import PeerTable, Settings
-from skep.api.types.wireguard import WireGuardPeer, WireGuardPhase
-from skep.api.types.wireguard_sync import WireGuardUpdate
+from skep.api.types.networking.wireguard import WireGuardPeer, WireGuardPhase
+from skep.api.types.networking.wireguard_sync import WireGuardUpdate
 
 SETTINGS = Settings(WireGuardPhase.ON, 51820, 4789)
 

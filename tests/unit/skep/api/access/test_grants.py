@@ -5,7 +5,7 @@ import pytest
 from skep.api.access.grants import GrantIndex
 from skep.api.access.review import list_rights
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.access import AccessRole, Entitlement, RoleRule
+from skep.api.types.auth.access import AccessRole, Entitlement, RoleRule
 from tests.fakes.access_source import build_policy
 
 

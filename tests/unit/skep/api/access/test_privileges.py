@@ -25,7 +25,7 @@ from skep.api.labels.table.privileges import (
     SOCKET_ROLE,
     SOCKET_SCOPE,
 )
-from skep.api.types.access import (
+from skep.api.types.auth.access import (
     AccessPolicy,
     AccessRole,
     AccessScope,

@@ -5,7 +5,7 @@ import pytest
 from skep.api.access.repositories import check_pattern, lists_registry, lists_repository
 from skep.api.errors import InvalidArgument
 from skep.api.references import parse_normalized
-from skep.api.types.access import AccessScope
+from skep.api.types.auth.access import AccessScope
 
 
 @pytest.mark.parametrize(

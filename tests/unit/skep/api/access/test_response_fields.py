@@ -53,9 +53,9 @@ def is_struct(value: object) -> bool:
 
 
 def iter_response_types() -> Iterator[type[Struct]]:
-    for module in pkgutil.iter_modules(api_types.__path__):
-        if module.name not in MODULES_WITHOUT_RESPONSES | MODULES_FOR_ADMINISTRATORS:
-            path = f"skep.api.types.{module.name}"
+    for module in pkgutil.walk_packages(api_types.__path__, f"{api_types.__name__}."):
+        path = module.name
+        if path.rpartition(".")[2] not in MODULES_WITHOUT_RESPONSES | MODULES_FOR_ADMINISTRATORS:
             for name, value in vars(importlib.import_module(path)).items():
                 is_excepted = name.endswith("Request") or name in TYPES_OUTSIDE_RESPONSES
                 if is_struct(value) and value.__module__ == path and not is_excepted:

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.access.roles import expand_role
-from skep.api.types.access import AccessRole, RoleRule
+from skep.api.types.auth.access import AccessRole, RoleRule
 
 
 @pytest.mark.parametrize(

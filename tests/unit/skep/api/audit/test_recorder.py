@@ -30,7 +30,7 @@ from skep.api.http.principals import PRINCIPAL_KEY, annotate, delegate_audit
 from skep.api.http.query import Arguments, Form
 from skep.api.http.routing import Router
 from skep.api.progress import error_line, status_line
-from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.auth.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.services import ServiceSpec
 from tests.api.served import Client, serve
 from tests.fakes.access import user

@@ -13,7 +13,7 @@ from skep.api.audit.files import Series, SeriesWriter
 from skep.api.audit.search import encode_query, parse_query, search_files
 from skep.api.errors import InvalidArgument
 from skep.api.http.query import Arguments, parse_pairs
-from skep.api.types.audit import AuditPage, AuditRecord
+from skep.api.types.auth.audit import AuditPage, AuditRecord
 
 
 def build_record(second: int) -> AuditRecord:

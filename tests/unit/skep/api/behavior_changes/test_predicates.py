@@ -11,9 +11,9 @@ from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.behavior_changes.stored import StoredObjects, no_object
 from skep.api.labels.check import MistypedLabel, check_names
 from skep.api.labels.row import LabelScope
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.swarm import RaftConfig, SwarmSpec
 
 ROWS = {

@@ -7,8 +7,8 @@ from skep.api.behavior_changes import v0_5_data as rows
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.behavior_changes.stored import StoredObjects
 from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.swarm import SwarmSpec
 from skep.api.types.tasks import ContainerSpec, Placement, TaskSpec
 

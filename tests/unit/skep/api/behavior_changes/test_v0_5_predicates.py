@@ -6,9 +6,9 @@ import pytest
 from skep.api.behavior_changes import v0_5
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.behavior_changes.stored import StoredObjects
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 
 DATA = {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}
 CHECK = {"Healthcheck": {"Test": ["CMD", "true"]}}

@@ -12,7 +12,7 @@ from skep.api.access.review import list_rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied, Unauthenticated
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import CredentialKind
+from skep.api.types.auth.access import CredentialKind
 from tests.fakes.access_source import FakeAccessSource, build_policy
 
 ROOT = Principal(PrincipalKind.UNIX_USER, "root@host", uid=0)

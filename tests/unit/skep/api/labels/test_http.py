@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.http import HttpSettings, http_settings, parse_http_labels
-from skep.api.types.gateway import HostRule, TaskProtocol
+from skep.api.types.networking.gateway import HostRule, TaskProtocol
 
 
 def parse(**labels):

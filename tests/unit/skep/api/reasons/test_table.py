@@ -26,8 +26,8 @@ from skep.api.reasons.updates import (
 )
 from skep.api.swarm_errors import CutOffManagerLeaves, ManagerRequired
 from skep.api.types import tasks
+from skep.api.types.deploys.stacks import ABORTED_BY
 from skep.api.types.services import UpdateStatus
-from skep.api.types.stacks import ABORTED_BY
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 
 ROOT = Path(__file__).parents[5]

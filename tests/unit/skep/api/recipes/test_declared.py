@@ -11,7 +11,7 @@ from skep.api.recipes.declared import find_database
 from skep.api.recipes.recipe import RECIPES
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.tasks import TaskSpec
 from tests.unit.skep.api.recipes.databases import declare
 

@@ -5,7 +5,7 @@ import pytest
 from skep.api.labels.table.databases import DatabaseKind
 from skep.api.recipes.recipe import RECIPES
 from skep.api.recipes.versions import MajorVersion, find_version
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.distribution.image_settings import ImageSettings
 
 
 @pytest.mark.parametrize(

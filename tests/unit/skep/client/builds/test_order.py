@@ -3,7 +3,7 @@
 import pytest
 
 from skep.api.errors import SkepError
-from skep.api.types.stack_builds import DeployedBuild, PlannedBuild
+from skep.api.types.deploys.stack_builds import DeployedBuild, PlannedBuild
 from skep.client.builds.order import order_builds
 from skep.client.builds.outdated import compute_inputs, select_outdated
 from skep.client.builds.plan import group_services

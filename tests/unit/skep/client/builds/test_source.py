@@ -8,7 +8,7 @@ import pytest
 
 from skep.api.errors import InvalidArgument
 from skep.api.patterns import wildcards
-from skep.api.types.stack_builds import BuildSettings
+from skep.api.types.deploys.stack_builds import BuildSettings
 from skep.client.builds import hash_cache, scan
 from skep.client.builds.source import read_source
 from skep.client.compose.core.builds import BuildDefinition

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackDefaults, StackSettings
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import LoadedStack, load_stack
 

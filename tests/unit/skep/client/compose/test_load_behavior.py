@@ -10,7 +10,7 @@ from manager.services.core.containers import check_container
 from manager.state.core.names import check_dns_name, check_file_name
 from skep.api.container_templates import SAMPLE_CONTEXT, build_expander, expand_container
 from skep.api.templates.limits import Budget
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.core.service_spec import START_PERIOD_NS, escape_literal_braces
 from skep.client.compose.load import LoadedStack, load_stack

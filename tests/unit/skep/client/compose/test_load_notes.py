@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.compose.load import LoadedStack
 from tests.unit.skep.client.compose.conftest import Folder, compose_file
 

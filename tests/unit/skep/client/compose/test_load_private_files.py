@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.builds.source import read_source
 
 COMPOSE = """name: shop

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from skep.api.types.stacks import StackStatus
+from skep.api.types.deploys.stacks import StackStatus
 from skep.client.core.deploy_progress import DeployTracker
 from tests.unit.skep.client.deploy.harness import status
 

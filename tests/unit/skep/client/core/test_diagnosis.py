@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.host.core.disk_space import DiskPurpose, SpaceLevel, describe_space
-from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.monitoring.overview import Finding, FindingLevel
 from skep.client.core.diagnosis import (
     ClusterStatusView,
     MemberStatusView,

@@ -6,8 +6,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from skep.api.types.stack_builds import DeployedBuild, PlannedBuild
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stack_builds import DeployedBuild, PlannedBuild
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.client.connection.api_client import ApiClient
 from skep.client.core.endpoint import parse_endpoint
 from skep.client.deploy.builds import plan_builds

@@ -4,8 +4,8 @@ import pytest
 
 from skep.api.errors import NotFound
 from skep.api.labels.table.services import BUILT_FROM
+from skep.api.types.deploys.stacks import IMAGE_LABEL
 from skep.api.types.services import Service
-from skep.api.types.stacks import IMAGE_LABEL
 from skep.client.deploy.images import ImageLookup, pin_images
 from tests.unit.manager.stacks.harness import service, stack
 

@@ -7,7 +7,7 @@ import io
 import msgspec
 import pytest
 
-from skep.api.types.hazards import Hazard, describe_stop
+from skep.api.types.deploys.hazards import Hazard, describe_stop
 from skep.client.deploy import send
 from tests.unit.skep.client.commands.scripted_daemon import run_scripted
 

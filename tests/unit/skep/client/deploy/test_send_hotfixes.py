@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.stacks.core.refusals import DeployInProgress, JobInProgress
 from manager.state.objects.stack import StackRevision
-from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 from skep.client import waiting
 from skep.client.compose.load import LoadedStack
 from skep.client.deploy import flow

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from manager.api_port.authorities import create_authorities, sign_server_certificate
 from skep.api.http.server_tls import LoginTls
-from skep.api.types.api_port import CA_PATH
+from skep.api.types.auth.api_port import CA_PATH
 from skep.client.core.endpoint import Endpoint
 from skep.pki.keys import key_to_pem, new_key
 

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
 from skep.api.oidc.client import ProviderClient
-from skep.api.types.logins import CertificateRequest, IdTokenLoginRequest
-from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.api.types.auth.logins import CertificateRequest, IdTokenLoginRequest
+from skep.api.types.auth.providers import LoginProvider, ProviderMetadata
 from skep.client.oidc.id_token import IdTokenOptions, prepare_login
 from tests.fakes.egress_proxy import Answer, serve_answers
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token

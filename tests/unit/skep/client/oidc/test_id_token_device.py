@@ -8,7 +8,7 @@ import pytest
 from skep.api.errors import SkepError
 from skep.api.oidc.client import ProviderRefused
 from skep.api.oidc.discovery import ProviderUnavailable
-from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.api.types.auth.providers import LoginProvider, ProviderMetadata
 from skep.client.oidc.id_token import run_device_flow
 
 PENDING = ProviderRefused("corp", "authorization_pending", "")

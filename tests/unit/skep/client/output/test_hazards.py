@@ -1,6 +1,6 @@
 """Hazards go to the standard error, so that scripts read the same standard output."""
 
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.deploys.hazards import Hazard, HazardKind
 from skep.client.output.hazards import print_hazards
 
 

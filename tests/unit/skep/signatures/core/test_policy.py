@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.trust import TrustPolicy, TrustRule
+from skep.api.types.distribution.trust import TrustPolicy, TrustRule
 from skep.signatures.core.policy import MAX_PATTERNS, validate_policy
 from tests.support.trust_policies import policy, signer
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
-from skep.api.types.trust import CosignSigner, NotationSigner, Signer, SigstoreInstance
+from skep.api.types.distribution.trust import CosignSigner, NotationSigner, Signer, SigstoreInstance
 from skep.signatures.core.signers import validate_signer
 from tests.fakes.signatures import b64, key_signer, new_key, notation_signer
 from tests.support.private_sigstore import keyless_signer

@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import Unsupported
-from skep.api.types.trust import SigstoreInstance
+from skep.api.types.distribution.trust import SigstoreInstance
 from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable

@@ -6,8 +6,8 @@ from agent.data.cluster.core.choice import choose_backup, list_date_warnings
 from agent.data.cluster.core.snapshots import build_state_spec, read_snapshots
 from agent.data.restic.core.snapshots import ResticSnapshot, format_tags
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot, SnapshotOrigin
-from skep.api.types.volume_steps import BackUpState
+from skep.api.types.data.cluster_backups import BackupChoice, ClusterSnapshot, SnapshotOrigin
+from skep.api.types.data.volume_steps import BackUpState
 from skep.process.times import from_api_time
 
 

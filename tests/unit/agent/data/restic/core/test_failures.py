@@ -4,7 +4,7 @@ import pytest
 
 from agent.data.restic.core import failures
 from skep.api.errors import Unavailable
-from skep.api.types.volume_steps import RepositoryAccess
+from skep.api.types.data.volume_steps import RepositoryAccess
 
 ACCESS = RepositoryAccess(
     Address="s3:https://s3.example.com/backups",

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from agent.data.restic.core import snapshots
 from agent.data.restic.core.snapshots import ResticSnapshot
-from skep.api.types.volume_steps import BackUpVolume, RepositoryAccess, Snapshot
+from skep.api.types.data.volume_steps import BackUpVolume, RepositoryAccess, Snapshot
 
 STEP = BackUpVolume(
     OperationID="op",

@@ -8,7 +8,7 @@ import pytest
 
 from agent.secrets.leases.core.requests import build_lease_requests
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.assignments import AssignedSecret
+from skep.api.types.cluster.assignments import AssignedSecret
 
 
 def secret(name: str, **labels: str) -> AssignedSecret:

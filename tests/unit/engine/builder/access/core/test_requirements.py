@@ -15,7 +15,7 @@ from engine.builder.access.core.requirements import (
 )
 from engine.builder.plan.options import BuildOptions, StepLimits
 from engine.builder.plan.steps import RunCommand
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.containers import Ulimit
 from tests.unit.engine.builder.plan.plans import image_config, make_plan
 

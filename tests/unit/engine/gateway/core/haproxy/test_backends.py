@@ -12,7 +12,7 @@ from engine.gateway.core.haproxy.backends import (
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey, build_entries
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HttpRoute, Split, TaskProtocol
+from skep.api.types.networking.gateway import HttpRoute, Split, TaskProtocol
 
 
 def slot_with(slot: RouteSlot, *tasks: str, **http: object) -> RouteSlot:

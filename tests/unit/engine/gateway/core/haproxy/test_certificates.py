@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.gateway.core.haproxy.certificates import normalize
-from skep.api.types.gateway import HostCertificate
+from skep.api.types.networking.gateway import HostCertificate
 
 
 def block(kind: str, body: str = "AAAA") -> str:

@@ -12,7 +12,13 @@ from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HostRule, HttpRoute, ListenerSettings, RequestField, Split
+from skep.api.types.networking.gateway import (
+    HostRule,
+    HttpRoute,
+    ListenerSettings,
+    RequestField,
+    Split,
+)
 
 GOOD = {
     "key": "key",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.gateway.core.haproxy.counts import list_finished_rows, parse_counts
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount
+from skep.api.types.networking.gateway import RequestCount, Side, SideRequestCount
 
 REQUESTS = """# table: requests, type: string, size:102400, used:2
 0x1: key=web/p/chosen use=2 exp=0 shard=0 gpc0=17 conn_cnt=23 conn_cur=2 gpc1=1

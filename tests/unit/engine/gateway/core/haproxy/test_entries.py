@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from engine.gateway.core.haproxy.entries import PROXIES, build_entries
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.networking.gateway import HttpRoute
 
 
 @given(st.ip_addresses(), st.integers(0, 128), st.integers(0, 127))

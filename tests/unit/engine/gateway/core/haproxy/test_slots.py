@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE, MAX_POOL_SIZE, RouteSlot, SlotPool
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.networking.gateway import HttpRoute
 
 ROUTE = ProxyRoute(service_id="web", http=HttpRoute(port=80))
 

@@ -6,7 +6,7 @@ from engine.gateway.core.haproxy.entries import MAPS, ROUTES, EntryKey
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedState, parse_state
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
+from skep.api.types.networking.gateway import HostRule, HttpRoute, Split, TaskProtocol
 
 
 class StateHarness:

@@ -1,8 +1,8 @@
 """Each task's requests, from the growth of HAProxy's counters."""
 
 from engine.gateway.core.haproxy.traffic import TrafficMeter
-from skep.api.types.gateway import RequestCount
-from skep.api.types.traffic import TaskTraffic
+from skep.api.types.monitoring.traffic import TaskTraffic
+from skep.api.types.networking.gateway import RequestCount
 
 SERVER = "t1:10.0.0.2:80:h1"
 

@@ -14,7 +14,7 @@ from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
 from skep.api.labels.check import LABELS
 from skep.api.labels.row import Access, LabelScope
-from skep.api.types.access import Entitlement
+from skep.api.types.auth.access import Entitlement
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from manager.access.admission.core.impact import list_impact
 from manager.access.policy import apply_policy, remove_policy
 from skep.api.labels.table.services import BUILT_FROM
-from skep.api.types.access import AccessPolicy, Entitlement, Grant, Quota
-from skep.api.types.stack_builds import format_built_from
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessPolicy, Entitlement, Grant, Quota
+from skep.api.types.deploys.stack_builds import format_built_from
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     BLOG,
     IN_SHOP,

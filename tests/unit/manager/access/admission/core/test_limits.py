@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from manager.access.admission.core.limits import check_scope_limits, iter_disallowed_hosts
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import Quota
+from skep.api.types.auth.access import Quota
 from skep.api.types.services import ServiceSpec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import SHOP, container, host, labels, port, refused

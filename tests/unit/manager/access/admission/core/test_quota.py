@@ -7,7 +7,7 @@ from manager.access.admission.core.quota import compute_scope_usage
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
 from manager.state.objects.service import JobRun
-from skep.api.types.access import Quota
+from skep.api.types.auth.access import Quota
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.access.admission.harness import (
     CANARY,

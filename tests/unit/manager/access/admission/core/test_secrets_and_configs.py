@@ -11,8 +11,8 @@ from manager.services.create import create_service
 from manager.state.queries.secret_versions import format_old_version_name
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL, StackSpec
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
 from tests.fakes.dns_zones import format_zone
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import (

@@ -18,9 +18,9 @@ from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.redaction import HIDDEN
 from skep.api.access.table import find_operation
-from skep.api.types.access import AccessRole, Grant, RoleRule
-from skep.api.types.assignments import Confinement
-from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.auth.access import AccessRole, Grant, RoleRule
+from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

@@ -9,9 +9,9 @@ from manager.services.remove import remove_service
 from manager.stacks.deploy import deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import PermissionDenied
-from skep.api.types.access import Quota
-from skep.api.types.environments import StackEnvironment
-from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.api.types.auth.access import Quota
+from skep.api.types.deploys.environments import StackEnvironment
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 from skep.process.times import DAY_NS
 from tests.unit.manager.access.admission.harness import labels, refused, replicas
 from tests.unit.manager.stacks.built import set_node

@@ -1,7 +1,7 @@
 """The report of the services that a policy leaves outside their limits."""
 
 from manager.access.admission.core.violations import check_scopes, list_violations
-from skep.api.types.access import Quota
+from skep.api.types.auth.access import Quota
 from tests.unit.manager.access.admission.harness import host, port
 
 

@@ -12,8 +12,8 @@ from manager.access.oidc.core.claims import GroupOverage, ProviderUser, derive_u
 from manager.access.oidc.core.providers import validate_provider
 from manager.access.oidc.core.tokens import verify_id_token
 from skep.api.errors import Unauthenticated
-from skep.api.types.access import AccessPolicy
-from skep.api.types.providers import Provider
+from skep.api.types.auth.access import AccessPolicy
+from skep.api.types.auth.providers import Provider
 from skep.client.policy_file import read_policy_file
 from tests.fakes.id_tokens import (
     ENTRA,

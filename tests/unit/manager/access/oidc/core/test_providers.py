@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s, validate_provider
 from skep.api.errors import InvalidArgument
-from skep.api.types.providers import JobRule, LoginProvider, Provider
+from skep.api.types.auth.providers import JobRule, LoginProvider, Provider
 
 PEOPLE = Provider(Name="corp", Issuer="https://sso.example.com", ClientID="skep")
 RULE = JobRule(User="shop", Claims={"repository_id": "1", "ref": "refs/heads/main"})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from manager.access.oidc.core.providers import find_job_rule, find_rule_problem
-from skep.api.types.providers import JobRule
+from skep.api.types.auth.providers import JobRule
 from tests.fakes.id_tokens import build_github_claims, build_gitlab_claims
 
 REPOSITORY = {"repository_id": "123456"}

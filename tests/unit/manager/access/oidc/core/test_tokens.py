@@ -19,7 +19,7 @@ from manager.access.oidc.core.tokens import (
     verify_id_token,
     verify_nonce,
 )
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token
 
 NOW_S = 1_700_000_000

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from manager.data.backups.core.retention import select_expired
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.backups import BACKUP_KEEP, Retention
-from skep.api.types.volume_steps import Snapshot
+from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import DAY_NS, HOUR_NS, to_api_time
 
 

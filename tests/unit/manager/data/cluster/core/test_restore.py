@@ -11,10 +11,10 @@ from manager.data.operations.core.machine import start_operation
 from manager.state.objects.backup import CLUSTER_STATE, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.volume_operations import find_hold
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.nodes import NodeState
-from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import Placement
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.stateful.cluster import NODES
 from tests.unit.manager.data.backups.world import volume
 from tests.unit.manager.orchestrator.claims.world import (

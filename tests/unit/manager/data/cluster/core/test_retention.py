@@ -3,7 +3,7 @@
 from manager.data.cluster.core.retention import list_expired_ids
 from manager.state.objects.cluster import Downtime
 from skep.api.labels.table.backups import Retention
-from skep.api.types.cluster_backups import ClusterSnapshot, SnapshotOrigin
+from skep.api.types.data.cluster_backups import ClusterSnapshot, SnapshotOrigin
 from skep.process.times import DAY_NS, from_api_time
 
 NOW_NS = from_api_time("2026-01-05T00:00:00Z")

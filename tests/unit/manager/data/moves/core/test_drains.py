@@ -6,9 +6,9 @@ from manager.data.moves.start import move_volumes
 from manager.data.operations.queries import cancel_operation
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import InvalidArgument
+from skep.api.types.data.volume_operations import MoveRequest
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.nodes import DrainRequest, NodeAvailability
-from skep.api.types.volume_operations import MoveRequest
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import HOUR_NS
 from tests.unit.manager.data.moves.world import LOGS, PG, shop
 from tests.unit.manager.orchestrator.claims.world import app

@@ -20,8 +20,8 @@ from manager.state.objects.backup import (
 )
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.volume_operations import VolumeOperationKind as Kind
-from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.data.volume_operations import VolumeOperationKind as Kind
+from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.process.times import MINUTE_NS
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import KINDS

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
+from skep.api.types.networking.gateway import LATENCY_BOUNDS_MS, RequestCount
 
 
 def count(requests=100, errors=0, slow=0, abandoned=0):

@@ -14,10 +14,10 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.tasks.core.index import TaskIndex
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
-from skep.api.types.overview import Finding
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.monitoring.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.monitoring.overview import Finding
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS
 from tests.fakes.acme import DAY_S

@@ -7,10 +7,10 @@ from manager.monitoring.overview.core.gates import apply_gates
 from manager.monitoring.overview.core.overview import list_findings
 from manager.reporting.finding import FindingSubject
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.types.node_health import HealthReport, NodeProblem
+from skep.api.types.monitoring.node_health import HealthReport, NodeProblem
+from skep.api.types.monitoring.overview import FindingLevel as Level
+from skep.api.types.monitoring.overview import StatusAdvice
 from skep.api.types.nodes import NodeState
-from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.overview import StatusAdvice
 from tests.fakes.observations import observe
 
 WEB = FindingSubject("service", "web")

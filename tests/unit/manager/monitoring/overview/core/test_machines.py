@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.observations import Observations
 from manager.monitoring.overview.core.overview import list_findings
-from skep.api.types.machines import REMOVING_LABEL
+from skep.api.types.cluster.machines import REMOVING_LABEL
 from skep.api.types.swarm import SwarmSpec
 from skep.client.machines.upgrade.core.claim import add_claim, remove_claim, restore_heartbeat
 from skep.process.times import SECOND_NS

@@ -20,8 +20,9 @@ from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import AWAITING_PROMOTION, describe
 from skep.api.compatibility import NEWEST_LEVEL
+from skep.api.types.deploys.stacks import DeployState
+from skep.api.types.monitoring.overview import Overview
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
-from skep.api.types.overview import Overview
 from skep.api.types.services import (
     ReplicatedJob,
     ReplicatedService,
@@ -29,7 +30,6 @@ from skep.api.types.services import (
     ServiceSpec,
     UpdateStatus,
 )
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import (
     CREDENTIALS_EXPIRED,
     UNHEALTHY,

@@ -13,7 +13,7 @@ from manager.services.create import create_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.certificate import Certificate, OrderFailure, certificate_id
 from manager.state.objects.cluster import RootRotation
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.overview import Finding
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate

@@ -10,7 +10,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.types.cluster_networks import Endpoint, PortConfig
-from skep.api.types.node_health import HealthReport, NodeProblem, PathFault
+from skep.api.types.monitoring.node_health import HealthReport, NodeProblem, PathFault
 from skep.api.types.nodes import NodeState, NodeStatus
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.observations import observe

@@ -13,10 +13,10 @@ from manager.state.objects.stack import StackRevision
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import mark_down, mark_unreachable
 from skep.api.types.container_spec import ContainerSpec, SecretReference
-from skep.api.types.overview import FindingLevel
+from skep.api.types.deploys.stacks import DeployState
+from skep.api.types.monitoring.overview import FindingLevel
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ReplicatedService, ServiceMode
-from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS, to_api_time
 from tests.fakes.small_cluster import worker_node

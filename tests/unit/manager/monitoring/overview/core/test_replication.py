@@ -10,7 +10,7 @@ from manager.monitoring.overview.core.overview import build_overview
 from manager.monitoring.overview.core.recent_changes import WINDOW_NS, RecentChanges
 from manager.monitoring.overview.core.replication import check_replication, list_group_statuses
 from manager.state.queries.replication import list_members
-from skep.api.types.replication import MemberRole
+from skep.api.types.data.replication import MemberRole
 from skep.client.output.overview import format_overview
 from tests.unit.manager.data.groups import (
     group,

@@ -13,8 +13,8 @@ from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.http.gateway_logs import parse_log_filter
 from skep.api.http.query import Arguments, parse_pairs
-from skep.api.types.node_health import HealthReport, TaskProblem
-from skep.api.types.overview import FindingLevel
+from skep.api.types.monitoring.node_health import HealthReport, TaskProblem
+from skep.api.types.monitoring.overview import FindingLevel
 
 FULL = TaskProblem(
     task_id="t1", fault="volume-full", since_ns=1, target="/data", size_bytes=8 << 20

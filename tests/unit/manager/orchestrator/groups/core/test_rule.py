@@ -8,8 +8,8 @@ from manager.state.objects.group import GroupRecord, Switchover
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.types.data.replication import MemberRole, ReplicationStatus
 from skep.api.types.nodes import NodeState, NodeStatus
-from skep.api.types.replication import MemberRole, ReplicationStatus
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskState, TaskStatus
 

@@ -7,7 +7,7 @@ from random import Random
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout, RolloutState
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
+from skep.api.types.networking.gateway import RequestCount, Side, SideRequestCount, StatusClass
 
 OK, REDIRECT, DENIED, NOT_FOUND, CLIENT_ERROR, _ = StatusClass
 Mix = dict[StatusClass, float]

@@ -12,7 +12,7 @@ from manager.rollouts.analysis.core.connections import (
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Analysis, ConnectionLimit
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.connections import ConnectionCount as Count
+from skep.api.types.deploys.connections import ConnectionCount as Count
 from tests.unit.manager.rollouts.core.policies import parse_policy
 from tests.unit.manager.rollouts.harness import SECOND
 

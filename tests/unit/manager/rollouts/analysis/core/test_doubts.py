@@ -7,7 +7,7 @@ import pytest
 from manager.rollouts.analysis.core.doubts import is_far_above
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict
-from skep.api.types.gateway import Side
+from skep.api.types.networking.gateway import Side
 from tests.fakes.gateway_traffic import BROKEN, Version
 from tests.unit.manager.rollouts.analysis.core.statuses import GOOD, NOT_FOUND, Traffic
 from tests.unit.manager.rollouts.analysis.core.traffic import SLOW, Canary

@@ -10,7 +10,7 @@ import pytest
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout, RolloutState
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
+from skep.api.types.networking.gateway import RequestCount, Side, SideRequestCount, StatusClass
 from tests.fakes.gateway_traffic import binomial
 
 STICKY = {"skep.rollout.sticky": "true"}

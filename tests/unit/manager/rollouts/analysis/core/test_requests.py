@@ -9,7 +9,7 @@ import pytest
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.traffic import current_period
-from skep.api.types.gateway import RequestCount, Side, SideRequestCount
+from skep.api.types.networking.gateway import RequestCount, Side, SideRequestCount
 from tests.fakes.gateway_traffic import BROKEN, Version
 from tests.unit.manager.rollouts.analysis.core.traffic import SLOW, Canary
 

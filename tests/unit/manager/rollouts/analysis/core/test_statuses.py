@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.api.types.gateway import StatusClass
+from skep.api.types.networking.gateway import StatusClass
 from tests.unit.manager.rollouts.analysis.core.statuses import (
     CLIENT_ERROR,
     DENIED,

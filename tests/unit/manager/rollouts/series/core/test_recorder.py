@@ -14,7 +14,7 @@ from manager.rollouts.series.core.recorder import (
     SeriesRecorder,
     build_connection_source,
 )
-from skep.api.types.gateway import RequestCount
+from skep.api.types.networking.gateway import RequestCount
 
 
 def good(count: float) -> Traffic:

@@ -8,7 +8,7 @@ from skep.api.access.fields.mounts import (
     list_volume_requirements,
 )
 from skep.api.errors import InvalidArgument
-from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.auth.access import AccessScope, Entitlement
 from skep.api.types.containers import BindOptions, Mount, TmpfsOptions
 
 SCOPE = AccessScope(Name="web", HostPaths=["/srv/web", "/etc/ssl:ro"])

@@ -5,8 +5,8 @@ from __future__ import annotations
 from skep.api.access.request import Exchange
 from skep.api.access.table import find_operation
 from skep.api.audit.core.details import extract_details, find_requested_name
-from skep.api.types.runs import OneOffRequest
-from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.api.types.cluster.runs import OneOffRequest
+from skep.api.types.deploys.stacks import StackDeployRequest, StackSpec
 
 
 def test_one_off_task_is_recorded_with_its_command_but_not_its_variables() -> None:

@@ -1,6 +1,6 @@
 """The progress and the failure of a build, as text."""
 
-from skep.api.types.stack_builds import BuildFailed, StepOutput, StepState
+from skep.api.types.deploys.stack_builds import BuildFailed, StepOutput, StepState
 from skep.client.builds.core.build_log import BuildLog
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stack_builds import BuildSettings
+from skep.api.types.deploys.stack_builds import BuildSettings
 from skep.client.builds.core.outline import read_outline, to_image_source
 
 

@@ -5,11 +5,11 @@ from msgspec.structs import replace
 
 from skep.api.labels.table.databases import MEMBER_PROGRAM
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.deploys.promotion import ReleasedImage, RunningRelease
+from skep.api.types.deploys.stack_builds import DeployedBuild
+from skep.api.types.deploys.stacks import StackSpec
 from skep.api.types.nodes import Platform
-from skep.api.types.promotion import ReleasedImage, RunningRelease
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stack_builds import DeployedBuild
-from skep.api.types.stacks import StackSpec
 from skep.api.types.tasks import TaskSpec
 from skep.client.builds.core.promotion import (
     ImageChoice,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.traffic import TrafficStats
+from skep.api.types.monitoring.traffic import TrafficStats
 
 HEALTHY = (200, {"Problems": []})
 CLOSED = "this node (10.0.0.1) cannot reach node2 (10.0.0.2): open UDP port 4789"

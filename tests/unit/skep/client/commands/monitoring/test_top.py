@@ -8,7 +8,12 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.types.cluster_stats import ResourceAmount, ResourceUsage, ServiceStats, StatsPage
+from skep.api.types.monitoring.cluster_stats import (
+    ResourceAmount,
+    ResourceUsage,
+    ServiceStats,
+    StatsPage,
+)
 from skep.client.commands.monitoring import top
 from skep.client.commands.monitoring.top_format import format_bytes, format_stats
 from skep.client.main import main

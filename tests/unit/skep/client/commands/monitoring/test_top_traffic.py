@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from skep.api.types.cluster_stats import ResourceAmount, ServiceStats
-from skep.api.types.traffic import RevisionTraffic, TrafficHistory
+from skep.api.types.monitoring.cluster_stats import ResourceAmount, ServiceStats
+from skep.api.types.monitoring.traffic import RevisionTraffic, TrafficHistory
 from skep.client.commands.monitoring.top_traffic import (
     format_breakdown,
     format_summary,

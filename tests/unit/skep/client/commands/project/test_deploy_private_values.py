@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import LabelScope
 from skep.api.private_texts import is_public, list_fields
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.compose.core import service_schema
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import load_stack

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
+from skep.api.types.deploys.rollouts import RolloutCheck, RolloutResult, RolloutSide
 from skep.client.commands.rollouts.format import format_metrics, format_result
 
 

@@ -12,7 +12,7 @@ import yaml
 
 from manager.server.leader_proxy import LeaderTooOld
 from skep.api.errors import SkepError
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.deploy.request import fetch_settings
 from skep.client.main import main

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.api.types.deploys.stacks import StackDefaults, StackSettings
 from skep.client.compose.load import load_stack
 
 BASE = "{context: ., target: release, args: {URL: a}, additional_contexts: {base: 'service:base'}}"

@@ -4,7 +4,7 @@ import pytest
 
 from manager.services.core.spec_diff import diff_specs
 from skep.api.private_texts import hide_changes
-from skep.api.types.stacks import StackChange, StackDefaults
+from skep.api.types.deploys.stacks import StackChange, StackDefaults
 from skep.client.deploy.format import format_changes
 from tests.unit.skep.client.compose.conftest import get_service
 

@@ -1,8 +1,8 @@
 """Only data with a proof counts as copied."""
 
 from skep.api.types.containers import MountPoint
-from skep.api.types.image_cleanup import ClusterImage, StoredImage, StoredName
-from skep.api.types.volume_listing import CopyOutcome, ListedCopy, PrunedCopy
+from skep.api.types.data.volume_listing import CopyOutcome, ListedCopy, PrunedCopy
+from skep.api.types.distribution.image_cleanup import ClusterImage, StoredImage, StoredName
 from skep.api.types.volumes import Volume, VolumeUsage
 from skep.client.machines.core.local_data import (
     assess_data,

@@ -3,10 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from skep.api.types.claims import ClaimState, ClaimStatus
-from skep.api.types.drain_plans import DrainPlan
-from skep.api.types.hazards import Hazard
-from skep.api.types.image_cleanup import ClusterImage
+from skep.api.types.cluster.drain_plans import DrainPlan
+from skep.api.types.data.claims import ClaimState, ClaimStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
+from skep.api.types.deploys.hazards import Hazard
+from skep.api.types.distribution.image_cleanup import ClusterImage
 from skep.api.types.nodes import (
     DrainStatus,
     DrainTask,
@@ -16,7 +17,6 @@ from skep.api.types.nodes import (
     NodeSpec,
     NodeStatus,
 )
-from skep.api.types.volume_operations import VolumeOperationStatus
 from skep.api.types.volumes import Volume
 from skep.client.machines.core.record import Departure, Record
 from skep.client.machines.core.removal import check_emptied, plan_removal

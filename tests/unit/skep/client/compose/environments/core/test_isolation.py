@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.stacks import StackDefaults
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.client.compose.core.report import ComposeError
 from tests.unit.skep.client.compose.environments.conftest import web
 

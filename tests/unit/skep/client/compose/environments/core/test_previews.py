@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.environments import StackEnvironment
+from skep.api.types.deploys.environments import StackEnvironment
 from tests.unit.skep.client.compose.environments.conftest import DECLARATIONS
 
 SHOP = """

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.types.wireguard_status import WireGuardNodeStatus, WireGuardStatus
+from skep.api.types.networking.wireguard_status import WireGuardNodeStatus, WireGuardStatus
 from skep.client.machines.setup.core.readiness import explain_wireguard
 from tests.fakes.hosts import make_cluster, make_node
 

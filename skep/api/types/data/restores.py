@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.data.volume_operations import VolumeOperationStatus
 
 LIST_TIMEOUT_S: Final = 480.0
 """How long a node may take to list a repository. Without a cache, it reads every snapshot."""

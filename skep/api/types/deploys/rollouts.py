@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from skep.api.types.releases import StackRelease
+from skep.api.types.deploys.releases import StackRelease
 
 
 class RolloutStep(Struct, frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct, field, msgpack
 
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.assignments import Confinement
+from skep.api.types.cluster.assignments import Confinement
 
 MAX_REPORTED_IMAGES: Final = 2000
 """The maximum number of image names that a node reports."""

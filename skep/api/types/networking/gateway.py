@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.types.http_options import NO_OPTIONS, HttpOptions
+from skep.api.types.networking.http_options import NO_OPTIONS, HttpOptions
 
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from skep.api.types.hazards import Hazard
+from skep.api.types.deploys.hazards import Hazard
 
 
 class DrainAction(StrEnum):

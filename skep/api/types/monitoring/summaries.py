@@ -11,10 +11,10 @@ from typing import Generic, TypeVar
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from skep.api.types.cluster_stats import ResourceAmount
-from skep.api.types.environments import EnvironmentStatus
+from skep.api.types.deploys.environments import EnvironmentStatus
+from skep.api.types.deploys.stacks import StackHistoryEntry
+from skep.api.types.monitoring.cluster_stats import ResourceAmount
 from skep.api.types.services import UpdateConfig
-from skep.api.types.stacks import StackHistoryEntry
 
 RowT = TypeVar("RowT")
 

@@ -10,7 +10,7 @@ from typing import Annotated, Final, TypeAlias, cast
 
 from msgspec import Meta, Raw, Struct, field
 
-from skep.api.types.cluster_backups import BackupImage, SnapshotOrigin
+from skep.api.types.data.cluster_backups import BackupImage, SnapshotOrigin
 
 STEP_PATH: Final = "/skep/volumes/step"
 STEP_VERSION_PARAMETER: Final = "version"

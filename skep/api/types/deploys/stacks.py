@@ -9,13 +9,13 @@ from msgspec import UNSET, Struct, UnsetType, field
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.environments import EnvironmentStatus, StackEnvironment
-from skep.api.types.hazards import Hazard
-from skep.api.types.image_settings import ImageSettings
+from skep.api.types.deploys.environments import EnvironmentStatus, StackEnvironment
+from skep.api.types.deploys.hazards import Hazard
+from skep.api.types.deploys.plan_notes import PlanNote
+from skep.api.types.deploys.rollouts import RolloutProgress
+from skep.api.types.deploys.sealed_secrets import SealedSecret
+from skep.api.types.distribution.image_settings import ImageSettings
 from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.plan_notes import PlanNote
-from skep.api.types.rollouts import RolloutProgress
-from skep.api.types.sealed_secrets import SealedSecret
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.times import MINUTE_NS

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from skep.api.types.containers import ContainerSummary
 from skep.api.types.events import EventMessage
-from skep.api.types.overview import Finding
+from skep.api.types.monitoring.overview import Finding
 from skep.api.types.system import SystemInfo, SystemVersion
 from skep.process.log_records import LogRecord
 

@@ -7,7 +7,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from skep.api.stack_patterns import SCOPE_PATTERN_END, covers_stack, find_entry
-from skep.api.types.providers import Provider
+from skep.api.types.auth.providers import Provider
 
 
 class Entitlement(StrEnum):

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType
 
-from skep.api.types.stacks import FailingService
+from skep.api.types.deploys.stacks import FailingService
 
 
 class Cause(StrEnum):

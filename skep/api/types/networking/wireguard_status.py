@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from skep.api.types.wireguard import DEFAULT_WIREGUARD_PORT, WireGuardPhase
+from skep.api.types.networking.wireguard import DEFAULT_WIREGUARD_PORT, WireGuardPhase
 
 
 class WireGuardNodeStatus(Struct, frozen=True, kw_only=True):

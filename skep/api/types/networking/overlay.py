@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
-from skep.api.types.gateway import HttpRoute
+from skep.api.types.networking.gateway import HttpRoute
 
 
 def probe_partner_id(node_id: str) -> str:

@@ -6,8 +6,8 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.gateway import RequestCount
-from skep.api.types.releases import StackRelease
+from skep.api.types.deploys.releases import StackRelease
+from skep.api.types.networking.gateway import RequestCount
 
 MAX_REPORT_ROWS: Final = 1000
 """The most services, and the most tasks, in one report. The others follow in the next."""

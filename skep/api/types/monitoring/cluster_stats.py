@@ -6,7 +6,7 @@ from typing import Final, Generic, Literal, TypeVar
 
 from msgspec import Struct, field
 
-from skep.api.types.traffic import RevisionTraffic, TrafficHistory, TrafficStats
+from skep.api.types.monitoring.traffic import RevisionTraffic, TrafficHistory, TrafficStats
 
 SortKey = Literal["name", "cpu", "memory", "network", "requests", "errors", "latency"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from skep.api.types.access import CredentialKind
+from skep.api.types.auth.access import CredentialKind
 
 
 class CertificateRequest(Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.cluster_images import ImageGrant
+from skep.api.types.distribution.cluster_images import ImageGrant
 from skep.process.times import from_api_time
 
 SHORT_ID_LENGTH: Final = 8

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from skep.api.types.hazards import Hazard
-from skep.api.types.releases import StackRelease
+from skep.api.types.deploys.hazards import Hazard
+from skep.api.types.deploys.releases import StackRelease
+from skep.api.types.deploys.stacks import StackChange
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import StackChange
 
 
 class ServiceRevision(Struct, frozen=True, kw_only=True):

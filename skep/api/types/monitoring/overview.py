@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.hazards import Hazard
+from skep.api.types.deploys.hazards import Hazard
 
 MANAGER_SILENT: Final = "manager-silent"
 """The `Reason` of a finding about a node whose own manager is running but unresponsive."""

@@ -6,8 +6,8 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from skep.api.types.image_cleanup import NodeFailure
-from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.data.node_volumes import ReportedVolume
+from skep.api.types.distribution.image_cleanup import NodeFailure
 
 
 class MeasuredVolume(Struct, frozen=True, kw_only=True):

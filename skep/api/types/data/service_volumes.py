@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from skep.api.types.hazards import Hazard
+from skep.api.types.deploys.hazards import Hazard
 
 
 class VolumePlacement(StrEnum):

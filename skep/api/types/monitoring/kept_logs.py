@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.image_cleanup import NodeFailure
+from skep.api.types.distribution.image_cleanup import NodeFailure
 
 NODE_PATH: Final = "/skep/kept-logs"
 MAX_LISTED: Final = 1000

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from skep.api.types.wireguard import WireGuardPeer, WireGuardPhase
+from skep.api.types.networking.wireguard import WireGuardPeer, WireGuardPhase
 
 MAX_REPORT_BYTES: Final = 1 << 20
 

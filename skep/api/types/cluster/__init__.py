@@ -1,0 +1,1 @@
+"""Assignments, drains, autoscaling, one-off tasks, and changes of machines."""

@@ -1,0 +1,1 @@
+"""The homes of volumes, and their moves, backups, restores and replication."""

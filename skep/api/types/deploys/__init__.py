@@ -1,0 +1,1 @@
+"""Stacks, their plans and builds, rollouts, revisions, and versions of secrets."""

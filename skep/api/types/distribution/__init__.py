@@ -1,0 +1,1 @@
+"""Images in a cluster: their sharing, settings, signatures and removal."""

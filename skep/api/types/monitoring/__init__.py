@@ -1,0 +1,1 @@
+"""A cluster's status, statistics, events, logs and diagnostics."""

@@ -1,0 +1,1 @@
+"""Overlay networks, the HTTP gateway and WireGuard."""
