@@ -37,6 +37,7 @@ class FakeNode(FakeMachine):
         self.is_manager = name.startswith("manager")
         self.build, self.back_at_s, self.is_locked, self.lag = OLD, 0, False, 0
         self.containers = {f"web-{name}": "monday"}
+        self.labels = {}
         self.on_install = lambda: None
         self.packages, self.has_mirror = set(), True
         command_line = "/usr/lib/skep/bin/python3\0-I\0/usr/bin/skep\0daemon\0"
@@ -89,7 +90,7 @@ class FakeNode(FakeMachine):
             case ["info"]:
                 return {"Swarm": {"NodeID": self.id, "LocalNodeState": "active"}}
             case ["containers", "json"]:
-                return [{"Id": name} for name in self.containers]
+                return [{"Id": name, "Labels": self.labels} for name in self.containers]
             case ["containers", name, "json"]:
                 state = {"Running": True, "StartedAt": self.containers[name]}
                 return {"Name": f"/{name}", "State": state, "HostConfig": {}}

@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import Conflict, SkepError
+from skep.api.types.services import Service
 from skep.api.types.swarm import SwarmInfo
 from skep.api.types.tasks import Task, TaskState
 from skep.api.versions import SKEP_COMPONENT
@@ -169,13 +170,16 @@ def read_log(machine: Machine) -> list[str]:
         return []
 
 
-def list_containers(machine: Machine, tasks: Iterable[Task]) -> dict[str, Container]:
+def list_containers(
+    machine: Machine, tasks: Iterable[Task], services: Iterable[Service]
+) -> dict[str, Container]:
     """Return the running containers by id, except for those that are expected to end."""
-    lasting_tasks = {task.ID for task in tasks if task.DesiredState == TaskState.RUNNING}
+    service_ids = {t.ID: t.ServiceID for t in tasks if t.DesiredState == TaskState.RUNNING}
+    versions = {service.ID: service.Version.Index for service in services}
     containers = {}
     for summary in machine.api.get("/containers/json", list[dict[str, Any]]):
-        task_id = (summary.get("Labels") or {}).get(_TASK_LABEL)
-        if task_id and task_id not in lasting_tasks:
+        task_id = (summary.get("Labels") or {}).get(_TASK_LABEL, "")
+        if task_id and task_id not in service_ids:
             continue
         try:
             details = machine.api.get(api_path("containers", summary["Id"], "json"), dict[str, Any])
@@ -184,8 +188,14 @@ def list_containers(machine: Machine, tasks: Iterable[Task]) -> dict[str, Contai
                 raise
             continue
         if details["State"]["Running"] and not details["HostConfig"].get("AutoRemove"):
-            name = details["Name"].lstrip("/")
-            containers[summary["Id"]] = Container(name, details["State"]["StartedAt"])
+            name, service_id = details["Name"].lstrip("/"), service_ids.get(task_id, "")
+            containers[summary["Id"]] = Container(
+                name,
+                details["State"]["StartedAt"],
+                task_id,
+                service_id,
+                versions.get(service_id, 0),
+            )
     return containers
 
 

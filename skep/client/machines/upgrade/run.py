@@ -144,8 +144,9 @@ class Upgrade:
         daemon = host.survey.daemon
         if daemon is not None and not daemon.is_locked:
             tasks = self._managers.fetch_tasks(host.node.ID)
-            aliases = list_aliases(self._managers.fetch_services())
-            steps.save_state(host.machine, steps.list_containers(host.machine, tasks), aliases)
+            services = self._managers.fetch_services()
+            containers = steps.list_containers(host.machine, tasks, services)
+            steps.save_state(host.machine, containers, list_aliases(services))
 
     def _install(self, host: Host) -> str:
         """Install the package, and return apt's output."""
@@ -173,8 +174,10 @@ class Upgrade:
         return [fault] if fault else []
 
     def _list_lost_containers(self, host: Host) -> list[str]:
-        after = steps.list_containers(host.machine, self._managers.fetch_tasks(host.node.ID))
-        return order.list_lost_containers(steps.read_saved_containers(host.machine), after)
+        tasks, services = self._managers.fetch_tasks(host.node.ID), self._managers.fetch_services()
+        before = steps.read_saved_containers(host.machine)
+        after = steps.list_containers(host.machine, tasks, services)
+        return order.list_lost_containers(before, after, tasks, services)
 
     def _release(self) -> None:
         if self._seen_claim is not None:

@@ -15,19 +15,23 @@ standbys. A run that finds a claim begins with that node.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
 
 from skep.api.types.nodes import Node
+from skep.api.types.services import Service
 from skep.api.types.swarm import LocalNodeState, SwarmInfo
+from skep.api.types.tasks import Task, TaskState
 from skep.client.machines.core.package import Build
 from skep.client.machines.upgrade.core.cluster import Cluster, get_name, get_version, is_ready
 from skep.client.machines.upgrade.core.groups import iter_group_faults
 
 MAX_LAG: Final = 64
 """The log entries that a manager may lack. In a busy cluster, every manager lacks a few."""
+
+_EXITED_STATES: Final = (TaskState.COMPLETE, TaskState.FAILED)
 
 
 class Daemon(Struct, frozen=True):
@@ -46,10 +50,13 @@ class Daemon(Struct, frozen=True):
 
 
 class Container(Struct, frozen=True):
-    """A container that is meant to keep running."""
+    """A container that is meant to keep running. A task's has the version of its service."""
 
     name: str
     started_at: str
+    task_id: str = ""
+    service_id: str = ""
+    service_version: int = 0
 
 
 def sort_nodes(cluster: Cluster, node_ids: Collection[str], claimed_id: str = "") -> list[Node]:
@@ -133,11 +140,29 @@ def find_member_fault(cluster: Cluster, node_id: str, target: Build) -> str | No
 
 
 def list_lost_containers(
-    before: Mapping[str, Container], after: Mapping[str, Container]
+    before: Mapping[str, Container],
+    after: Mapping[str, Container],
+    tasks: Iterable[Task],
+    services: Iterable[Service],
 ) -> list[str]:
-    """Return the names of the containers that have stopped or restarted. The keys are ids."""
+    """Return the names of the containers that have stopped or restarted. The keys are ids.
+
+    A deploy may replace tasks meanwhile, above all before a resumed run. Those are not lost.
+    """
+    tasks_by_id = {task.ID: task for task in tasks}
+    versions = {service.ID: service.Version.Index for service in services}
+
+    def is_replaced(container: Container) -> bool:
+        task = tasks_by_id.get(container.task_id)
+        is_stopped = task is None or (
+            task.DesiredState > TaskState.RUNNING and task.Status.State not in _EXITED_STATES
+        )
+        has_changed = versions.get(container.service_id) != container.service_version
+        return bool(container.task_id) and is_stopped and has_changed
+
     return sorted(
         container.name
         for key, container in before.items()
         if key not in after or after[key].started_at != container.started_at
+        if not is_replaced(container)
     )

@@ -158,6 +158,37 @@ def test_run_after_an_interruption_unlocks_the_node_and_compares_its_containers(
     assert (node.is_locked, len(cluster.installs)) == (False, 3)
 
 
+def resume_after_a_task_has_ended(cluster, state, service_versions):
+    """Interrupt an upgrade, end a task of its node in a state ("" to forget it), and resume."""
+
+    def store(state, desired_state, versions):
+        task = {"ID": "t", "ServiceID": "s", "Status": {"State": state}}
+        cluster.responses["/tasks"] = [task | {"DesiredState": desired_state}] if state else []
+        cluster.responses["/services"] = [{"ID": "s", "Version": {"Index": n}} for n in versions]
+
+    node = cluster.nodes["worker1"]
+    node.labels, node.on_install = {"com.docker.swarm.task.id": "t"}, interrupt
+    store("running", "running", [1])
+    with pytest.raises(KeyboardInterrupt):
+        cluster.upgrade()
+    node.back_at_s, node.containers = 0, {}
+    store(state, "shutdown", service_versions)
+    cluster.upgrade()
+
+
+@pytest.mark.parametrize(("state", "versions"), [("shutdown", [2]), ("", [2]), ("", [])])
+def test_resumed_upgrade_passes_a_task_that_a_deploy_has_stopped(cluster, state, versions):
+    resume_after_a_task_has_ended(cluster, state, versions)
+
+    assert cluster.installs == one_at_a_time(*ORDER)
+
+
+@pytest.mark.parametrize(("state", "versions"), [("failed", [2]), ("shutdown", [1]), ("", [1])])
+def test_resumed_upgrade_halts_for_a_task_that_no_deploy_has_stopped(cluster, state, versions):
+    with pytest.raises(Halted, match="meanwhile: web-worker1"):
+        resume_after_a_task_has_ended(cluster, state, versions)
+
+
 def test_node_that_fails_meanwhile_stops_the_upgrade_before_the_next_one(cluster):
     cluster.nodes["worker2"].on_install = lambda: vars(cluster.nodes["worker1"]).update(
         back_at_s=math.inf
