@@ -188,13 +188,10 @@ def list_containers(
                 raise
             continue
         if details["State"]["Running"] and not details["HostConfig"].get("AutoRemove"):
-            name, service_id = details["Name"].lstrip("/"), service_ids.get(task_id, "")
+            name, started_at = details["Name"].lstrip("/"), details["State"]["StartedAt"]
+            service_id = service_ids.get(task_id, "")
             containers[summary["Id"]] = Container(
-                name,
-                details["State"]["StartedAt"],
-                task_id,
-                service_id,
-                versions.get(service_id, 0),
+                name, started_at, task_id, service_id, versions.get(service_id, 0)
             )
     return containers
 
