@@ -13,6 +13,7 @@ from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS
 from manager.orchestrator.core.database_passwords import changes_client_password
 from manager.orchestrator.core.dirty import differs_beyond_versions
+from manager.orchestrator.core.failures import died_with_node
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.readiness import has_only_started
 from manager.orchestrator.core.reload_progress import get_ready_ns, has_reload_failed
@@ -33,15 +34,16 @@ from manager.state.core.secret_references import (
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.objects.service import Revision, Service
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.revisions import ABORT_AUTHOR, ROLLBACK_AUTHOR, record_revision
+from manager.state.queries.revisions import ROLLBACK_AUTHOR, record_revision
 from manager.state.queries.rollouts import active_rollout, is_latest_update
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.targets import is_target
 from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.reasons.tasks import TaskReason
 from skep.api.types.deploys.contents import Cause
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
@@ -61,7 +63,7 @@ def find_working_versions(
     ids = list_secret_and_config_ids(template)
     if not ids or service.job is not None:
         return {}
-    failed = [task for task in tasks if has_failed(task) and is_try_of(version, task)]
+    failed = [task for task in tasks if has_own_failure(task) and is_try_of(version, task)]
     if not failed or keeps_old_behavior(view, service.spec, FAILED_ROTATIONS):
         return {}
     if stable is None and _is_judged(view, service):
@@ -98,10 +100,15 @@ def is_try_of(version: Service, task: Task) -> bool:
     return task.spec_version == version.spec_version or (is_kept and not task.running_ns)
 
 
-def has_failed(task: Task) -> bool:
-    """Return whether a task has ended by itself, or its last reload has failed."""
+def has_own_failure(task: Task) -> bool:
+    """Return whether a task has ended by itself, or its last reload has failed.
+
+    A fault of its node says nothing about its secrets. An update judges that as it always does.
+    """
+    if task.reload is not None and task.reload.failed_ns > 0:
+        return True
     has_ended = task.status.State in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
-    return has_ended or (task.reload is not None and task.reload.failed_ns > 0)
+    return has_ended and not (died_with_node(task) or TaskReason.DISK_FULL in task.reasons)
 
 
 def has_worked(task: Task, now_ns: int) -> bool:
@@ -118,7 +125,7 @@ def list_working_ids(task: Task, now_ns: int) -> list[str]:
     reload = task.reload
     if reload is not None and (reload.failed_ns or not reload.healthy_ns):
         return reload.working_ids
-    if reload is not None and has_failed(task) and has_reload_failed(task, EARLY_EXIT_NS):
+    if reload is not None and has_own_failure(task) and has_reload_failed(task, EARLY_EXIT_NS):
         return reload.working_ids
     return list_secret_and_config_ids(task.spec) if has_worked(task, now_ns) else []
 
@@ -157,12 +164,6 @@ def _is_rotation(old: Secret | Config, new: Secret | Config) -> bool:
     if not new.records or new.records[-1].cause is Cause.STACK_DEPLOY:
         return False
     return not old.records or old.records[-1].number < new.records[-1].number
-
-
-def undoes_rotation(tried: Revision, following: Revision) -> bool:
-    """Return whether Skep has undone a revision by itself, and for its versions alone."""
-    is_automatic = following.author in (ROLLBACK_AUTHOR, ABORT_AUTHOR)
-    return is_automatic and not differs_beyond_versions(tried.spec, following.spec)
 
 
 def undo_rotation(tx: Transaction, service: Service, action: UndoRotation) -> None:

@@ -11,8 +11,7 @@ from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
-from manager.orchestrator.core.failed_rotations import is_try_of
-from manager.orchestrator.core.failures import died_with_node
+from manager.orchestrator.core.failed_rotations import has_own_failure, is_try_of
 from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.update_progress import (
@@ -78,17 +77,13 @@ def undo_failed_rotation(draft: ServiceDraft) -> bool:
         return False
     policy = update_policy(draft.service.spec, is_rollback=False)
     for tasks in draft.slots().values() if policy.action is not FailureAction.CONTINUE else ():
-        tries = [task for task in tasks if is_try_of(version, task)]
-        failed = [t for t in tries if has_failed_early(t, policy) and _is_own_failure(t)]
+        tries = [task for task in tasks if is_try_of(version, task) and not task.attempt]
+        failed = [t for t in tries if has_failed_early(t, policy) and has_own_failure(t)]
         if failed:
             cause = describe_failure(failed[0])
             draft.add_action(UndoRotation(version.id, working_versions, cause))
             return True
     return False
-
-
-def _is_own_failure(task: Task) -> bool:
-    return not task.attempt and not died_with_node(task)
 
 
 def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:

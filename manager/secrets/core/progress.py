@@ -22,7 +22,7 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.dirty import differs_beyond_versions, has_older_versions
 from manager.orchestrator.core.draft import task_order
-from manager.orchestrator.core.failed_rotations import has_failed
+from manager.orchestrator.core.failed_rotations import has_own_failure
 from manager.orchestrator.core.readiness import get_baseline
 from manager.orchestrator.core.reload_progress import (
     get_reload_error,
@@ -149,7 +149,7 @@ def _find_abort(view: View, service: Service, version_id: str) -> str:
 
 def _describe_failed_try(view: View, service: Service, version_id: str) -> str:
     tasks = view.tasks.by(service=service.id)
-    failed = [t for t in tasks if has_failed(t) and references_any(t.spec, {version_id})]
+    failed = [t for t in tasks if has_own_failure(t) and references_any(t.spec, {version_id})]
     if not failed:
         return ""
     return f"rotation rolled back {describe_failure(max(failed, key=task_order))}"

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from skep.api.errors import NoSpaceLeft
 from tests.sim.cluster.cluster import ApiError
 from tests.sim.cluster.harness import simulated
 from tests.sim.cluster.scenarios import set_level
@@ -19,6 +20,7 @@ from tests.sim.cluster.world import wait_until
 
 GATE = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause,100"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "100"}
+UNDONE = ("update-rolled-back", "the rotation of secret key was rolled back in this service")
 
 
 async def install(cluster, **options):
@@ -61,6 +63,10 @@ async def rotate(cluster, value, **fields):
 async def roll_back(cluster, **fields):
     await cluster.request("POST", "/secrets/key/rollback", fields)
     return await wait_for_rotation(cluster)
+
+
+async def list_problems(cluster):
+    return [(p.Reason, p.Message) for p in (await cluster.read_overview()).Problems]
 
 
 def list_values(cluster):
@@ -162,7 +168,89 @@ async def test_status_reports_a_rotation_that_was_undone_during_another_update(c
 
     assert await read_update_state(cluster, "site_web") == "completed"
     assert list_values(cluster) == [b"first"] * 3
-    assert [p.Reason for p in (await cluster.read_overview()).Problems] == ["update-rolled-back"]
+    assert await list_problems(cluster) == [UNDONE]
+
+
+@simulated(managers=1)
+async def test_status_reports_a_rotation_that_was_undone_during_a_rollout(cluster):
+    deploying = await start_rollout(cluster, await install(cluster, labels=GATE))
+
+    await rotate(cluster, b"wrong")
+    during = await list_problems(cluster)
+    await cluster.request("POST", "/services/site_web/rollout/promote")
+    await asyncio.sleep(20)
+    await cluster.request("POST", "/services/site_web/rollout/complete")
+    await deploying
+    await asyncio.sleep(30)
+
+    assert during == await list_problems(cluster) == [UNDONE]
+    await roll_back(cluster)
+    assert await list_problems(cluster) == []
+
+
+@simulated(managers=1)
+async def test_aborted_canary_of_a_rotation_is_one_warning_that_outlasts_scaling(cluster):
+    await install(cluster, labels=GATE)
+    await rotate(cluster, b"second")
+
+    await cluster.request("POST", "/services/site_web/rollout/abort")
+    await asyncio.sleep(30)
+    reasons = [reason for reason, _ in await list_problems(cluster)]
+    await update(cluster, "site_web", Mode={"Replicated": {"Replicas": 3}})
+    await asyncio.sleep(30)
+
+    assert (reasons, await list_problems(cluster)) == (["rollout-aborted"], [UNDONE])
+
+
+@simulated(managers=1)
+async def test_status_does_not_report_a_rotation_that_a_user_has_rolled_back(cluster):
+    await install(cluster)
+    await rotate(cluster, b"second")
+
+    service = await cluster.request("GET", "/services/site_web")
+    path = f"/services/site_web/update?rollback=previous&version={service['Version']['Index']}"
+    await cluster.request("POST", path, service["Spec"])
+    await asyncio.sleep(60)
+
+    assert (list_values(cluster), await list_problems(cluster)) == ([b"first"] * 2, [])
+
+
+def reject_next_task(cluster):
+    engine = cluster.leader.engine
+
+    async def create(*_):
+        del engine.create
+        raise NoSpaceLeft("no space left on device")
+
+    engine.create = create
+
+
+@pytest.mark.parametrize("change", ["image", "secret"])
+@simulated(managers=1)
+async def test_task_that_a_full_disk_rejects_pauses_any_update(cluster, change):
+    await install(cluster, ports=(), replicas=1)
+    await update(cluster, "site_web", UpdateConfig={"FailureAction": "pause"})
+    reject_next_task(cluster)
+
+    if change == "image":
+        await update(cluster, "site_web", "app:2")
+    else:
+        await cluster.request("POST", "/secrets/key/rotate", {"Data": b"second"})
+    await asyncio.sleep(60)
+
+    assert await read_update_state(cluster, "site_web") == "paused"
+    assert list_values(cluster) == [b"first" if change == "image" else b"second"]
+
+
+@simulated(managers=1)
+async def test_task_that_a_full_disk_rejects_undoes_no_rotation_during_a_rollout(cluster):
+    deploying = await start_rollout(cluster, await install(cluster, labels=GATE, replicas=1))
+    reject_next_task(cluster)
+
+    state, _ = await rotate(cluster, b"second")
+
+    assert (state, list_values(cluster)) == ("done", [b"second"] * 2)
+    deploying.cancel()
 
 
 @simulated(managers=1)

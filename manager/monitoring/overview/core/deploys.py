@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
-from manager.orchestrator.core.failed_rotations import undoes_rotation
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
+from manager.secrets.core.failed_versions import has_failed_with
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
@@ -24,8 +25,13 @@ from manager.state.queries.rollouts import (
     is_latest_update,
     is_paused_manually,
 )
-from manager.state.queries.stacks import find_latest
-from skep.api.behavior_changes.v0_6 import ONE_ROLLBACK_WARNING
+from manager.state.queries.secret_versions import (
+    find_newest_versions,
+    get_current_since_ns,
+    get_kind_name,
+)
+from manager.state.queries.stacks import find_latest, keeps_old_behavior
+from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS, ONE_ROLLBACK_WARNING
 from skep.api.reasons.updates import UpdateReason, parse_update_message
 from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, WatchState
 from skep.api.types.monitoring.overview import Finding
@@ -33,13 +39,36 @@ from skep.api.types.monitoring.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import format_whole_seconds, from_api_time
 
+_ROLLBACK_REASONS: Final = ("rolling-back", "update-rolled-back", "rollout-aborted")
+
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     """Report a service's rollout or update, if it is in progress or has failed."""
-    name, status = service.spec.Name, service.update_status
-    subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
     if _is_undone_by_deploy(view, service):
         return  # the stack's finding has the same cause
+    yield from (findings := [*_check_latest_change(view, service, now_ns)])
+    if not any(finding.Reason in _ROLLBACK_REASONS for finding in findings):
+        yield from _check_rotations(view, service, now_ns)
+
+
+def _check_rotations(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+    """Report the undone rotations, which another change's update or rollout does not show."""
+    subject = FindingSubject("service", service.spec.Name)
+    for version in find_newest_versions(view, service.spec.TaskTemplate).values():
+        if (
+            is_recent(get_current_since_ns(version), now_ns)
+            and not keeps_old_behavior(view, service.spec, FAILED_ROTATIONS)
+            and has_failed_with(view, service, version.id, now_ns)
+        ):
+            kind, name = get_kind_name(version), version.spec.Name
+            message = f"the rotation of {kind} {name} was rolled back in this service"
+            command = suggest_ps_command(service.spec)
+            yield subject.report(Level.WARNING, "update-rolled-back", message, command)
+
+
+def _check_latest_change(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+    name, status = service.spec.Name, service.update_status
+    subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
     if rollout is not None and is_latest_update(service, rollout):
         if not rollout.is_finished:
             yield _report_rollout(view, service, rollout)
@@ -47,7 +76,7 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
             command = f"skep rollout status {name}"
             yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
     elif status is not None and service.job is None:
-        yield from _check_update_status(view, service, status, now_ns)
+        yield from _check_update_status(service, status, now_ns)
 
 
 def _is_undone_by_deploy(view: View, service: Service) -> bool:
@@ -66,9 +95,7 @@ def _is_undone_by_deploy(view: View, service: Service) -> bool:
     )
 
 
-def _check_update_status(
-    view: View, service: Service, status: UpdateStatus, now_ns: int
-) -> Iterator[Finding]:
+def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
     subject = FindingSubject("service", service.spec.Name)
     ps_command = suggest_ps_command(service.spec)
     waits = list_waits(status)
@@ -85,23 +112,14 @@ def _check_update_status(
         yield subject.report(Level.PROGRESS, "rolling-back", status.Message, ps_command)
     elif status.State in PAUSED_STATES and not status.CompletedAt:
         yield subject.report(Level.ERROR, "update-paused", status.Message, ps_command)
-    elif is_recent(from_api_time(status.CompletedAt or ""), now_ns) and (
-        message := _describe_automatic_rollback(view, service, status)
+    elif (
+        status.State == UpdateState.ROLLBACK_COMPLETED
+        and is_recent(from_api_time(status.CompletedAt or ""), now_ns)
+        and UpdateReason.ROLLED_BACK_ON_REQUEST not in parse_update_message(status.Message)
     ):
+        message = f"the last update was rolled back: {status.Message}"
         command = f"skep service history {subject.name}"
         yield subject.report(Level.WARNING, "update-rolled-back", message, command)
-
-
-def _describe_automatic_rollback(view: View, service: Service, status: UpdateStatus) -> str:
-    """Describe what a service's last update has undone by itself; "" if nothing."""
-    if status.State == UpdateState.ROLLBACK_COMPLETED:
-        is_requested = UpdateReason.ROLLED_BACK_ON_REQUEST in parse_update_message(status.Message)
-        return "" if is_requested else f"the last update was rolled back: {status.Message}"
-    # The update of another change completes although its rotation was undone.
-    match revisions_of(view, service.id):
-        case [*_, tried, undo] if undoes_rotation(tried, undo):
-            return "a rotation was rolled back during the last update, since a task failed"
-    return ""
 
 
 def _report_rollout(view: View, service: Service, rollout: Rollout) -> Finding:
