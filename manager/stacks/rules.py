@@ -74,6 +74,7 @@ class StackRules:
     stops_other_builds = _by_defaults(v0_6.PROMOTED_BUILD_SETTINGS)
     stops_other_projects = _by_defaults(v0_6.FOREIGN_PROJECTS)
     stops_unnamed_member_data = _by_defaults(v0_6.UNNAMED_MEMBER_DATA)
+    reads_redis_configs = _by_defaults(v0_6.REDIS_CONFIGS)
     counts_unchanged_commits = _by_defaults(v0_6.UNCHANGED_COMMITS)
     upgrades_databases = _by_defaults(v0_6.MAJOR_VERSIONS)
     refuses_plans_during_deploys = _by_defaults_or_level(v0_4.PLANS_DURING_DEPLOYS)
@@ -90,6 +91,7 @@ class StackRules:
     fails_unreachable_services = _by_defaults_or_level(v0_5.UNREACHABLE_NEW_SERVICES)
     requires_ports = _by_defaults(v0_6.UNREACHABLE_PORTS)
     reports_unchanged_outages = _by_defaults(v0_5.UNCHANGED_OUTAGES)
+    reports_outages_after_failures = _by_defaults(v0_6.STATUS_OF_OUTAGES)
     numbers_rollouts_by_stack = _by_defaults(v0_5.STACK_REVISION_NUMBERS)
 
     # Credentials

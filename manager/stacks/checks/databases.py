@@ -30,7 +30,7 @@ from manager.state.queries.variables import hide_contents, read_content, read_va
 from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image, is_within
 from skep.api.field_changes import is_password_name
-from skep.api.labels.secret_variables import list_sources
+from skep.api.labels.secret_variables import find_source, list_sources
 from skep.api.labels.table.databases import DATABASE, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
@@ -51,6 +51,9 @@ _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
 _REDIS: Final = re.compile(r"redis|valkey")
 _OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
+_REDIS_SERVER: Final = re.compile(r"(?:redis|valkey)-server\s*")
+_PATH: Final = re.compile(r"""['"]?(/[^\s'";]+)""")
+_DIRECTIVE: Final = re.compile(r"""^[ \t]*([a-zA-Z]+)[ \t]+['"]?([\w.-]*)""", re.MULTILINE)
 
 
 def is_init_variable(name: str) -> bool:
@@ -121,7 +124,7 @@ def _iter_database_hazards(
             f"revert the change to {setting}, or move the files first",
         ).as_blocking(old_directory, new_directory)
     elif _REDIS.search(f"{change.identity} {_join_command(new)}"):
-        yield from _iter_redis_hazards(old, new)
+        yield from _iter_redis_hazards(comparison, old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
     if not list_managed_passwords(old) and (unproven := _list_unproven(comparison, new, adopted)):
         yield Remark.hazard(
@@ -237,19 +240,38 @@ def _find_unmounted_path(comparison: Comparison, spec: ServiceSpec) -> str:
     return database.path if database and database.is_outside_volumes else ""
 
 
-def _iter_redis_hazards(old: ServiceSpec, new: ServiceSpec) -> Iterator[Remark]:
+def _iter_redis_hazards(
+    comparison: Comparison, old: ServiceSpec, new: ServiceSpec
+) -> Iterator[Remark]:
     """Redis starts empty without the one file that it loads, and later overwrites the others."""
     before, after = (dict(_OPTION.findall(_join_command(spec))) for spec in (old, new))
+    old_file, new_file = (_read_redis_config(comparison, spec) for spec in (old, new))
+    # A file that cannot be read may have the same settings as the other one.
+    if old_file is not None and new_file is not None:
+        before, after = old_file | before, new_file | after
     written = [_get_loaded_file(before)]
     if before.get("save") != "":  # it then writes a snapshot when it stops
         written.append(_get_loaded_file(before | {"appendonly": "no"}))
     if (file := _get_loaded_file(after)) not in written:
         yield build_data_hazard(
             new.Name,
-            f"its new command loads {file}, so the server starts without the data in {written[0]}",
+            f"its new settings load {file}, so the server starts without the data in {written[0]}",
             "first let the running server write that file, as with `redis-cli config set "
             "appendonly yes`, and wait until it has finished",
         ).as_blocking(written[0], file)
+
+
+def _read_redis_config(comparison: Comparison, spec: ServiceSpec) -> dict[str, str] | None:
+    """Return the settings in the server's configuration file; None if the managers lack it."""
+    arguments = _REDIS_SERVER.split(_join_command(spec), maxsplit=1)[-1]
+    if (path := _PATH.match(arguments)) is None:
+        return {}
+    source = find_source(hide_foreign_contents(comparison, spec).TaskTemplate, path[1])
+    stored = list_stored_versions(comparison.tx, [source.id] if source else [])
+    if not (comparison.rules.reads_redis_configs and stored and stored[0].spec.Data):
+        return None
+    text = stored[0].spec.Data.decode(errors="replace")
+    return {name.lower(): value for name, value in _DIRECTIVE.findall(text)}
 
 
 def _get_loaded_file(options: Mapping[str, str]) -> str:

@@ -376,3 +376,19 @@ REJOINED_HOMES: Final = _gated(
     "is refused without `--from-backups`",
     affects=no_object,
 )
+FAILED_FIRST_DEPLOYS: Final = _gated(
+    "`skep status`, after the first deploy of a stack other than a preview has failed",
+    "warns of `deploy-rolled-back`",
+    "reports it as an error, and so exits with 1",
+    affects=no_object,
+)
+STATUS_OF_OUTAGES: Final = _stack_default(
+    "`skep stack status` without a wait, while a service has no healthy task after a deploy's end",
+    "exits with 0, unless the deploy has failed and no task runs",
+    "exits with 1",
+)
+REDIS_CONFIGS: Final = _stack_default(
+    "a plan in which a config or secret makes Redis load another file",
+    "has no hazard",
+    "has a blocking hazard",
+)

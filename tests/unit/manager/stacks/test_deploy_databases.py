@@ -19,10 +19,13 @@ from manager.services.create import create_service
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.configs import ConfigReference, ConfigSpec
 from skep.api.types.containers import VolumeOptions
 from skep.api.types.deploys.contents import RotationState as R
 from skep.api.types.deploys.stacks import DeployState as S
+from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.distribution.image_settings import ImageSettings
+from skep.api.types.secrets import FileTarget
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import PASSWORD_PENDING, PASSWORD_REFUSED, TaskState
 from skep.process.times import MINUTE_NS
@@ -499,6 +502,44 @@ def test_command_with_which_redis_starts_empty_blocks_the_deploy(shop, old, new,
     blocking = [hazard.Message for hazard in shop.plan(redis(new, kind)).Hazards if hazard.Name]
 
     assert ["starts without the data" in message for message in blocking] == [True] * count
+
+
+def configured_redis(text, options=""):
+    """Return a stack whose Redis reads a config; with None, a file that the managers lack."""
+    spec = redis(f"redis-server /etc/redis.conf {options}")
+    if text is None:
+        return spec
+    reference = ConfigReference(ConfigName="shop_redis", File=FileTarget(Name="/etc/redis.conf"))
+    return replace(
+        spec,
+        Services=[with_container(spec.Services[0], Configs=[reference])],
+        Configs=[ConfigSpec(Name="shop_redis", Data=text.encode())],
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "options", "count"),
+    [
+        ("port 6379", "port 6379\n  AppendOnly yes\n", "", 1),
+        ("port 6379", 'dbfilename "other.rdb"', "", 1),
+        ('save ""\nappendonly yes', "port 6379", "", 1),
+        ("save 60 1\nappendonly yes", "port 6379", "", 0),
+        ("port 6379", "# appendonly yes", "", 0),
+        ("port 6379", "appendonly yes", "--appendonly no", 0),
+        ("appendonly yes", "port 6379", "--appendonly yes", 0),
+        (None, "appendonly yes", "", 0),
+    ],
+)
+def test_config_with_which_redis_starts_empty_blocks_the_deploy(shop, old, new, options, count):
+    shop.deploy(configured_redis(old))
+
+    assert len(shop.list_stops(configured_redis(new, options))) == count
+
+
+def test_config_of_redis_is_not_read_with_older_defaults(shop):
+    shop.deploy(configured_redis("port 6379"), Defaults=StackDefaults.V0_5)
+
+    assert shop.list_stops(configured_redis("appendonly yes")) == []
 
 
 @pytest.mark.parametrize(("folder", "count"), [("/srv", 1), ("/files/db", 0), ("/data", 0)])
