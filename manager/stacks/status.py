@@ -57,6 +57,7 @@ from skep.api.types.deploys.stacks import (
 from skep.process.times import to_api_time
 
 _ROLLOUT_STATES = (ServiceState.STARTING, ServiceState.ROLLING_OUT, ServiceState.PAUSED)
+_FAILED_STATES = (DeployState.ROLLED_BACK, DeployState.ROLLBACK_FAILED)
 
 
 def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> RevisionDiff:
@@ -132,11 +133,15 @@ def _mark_outages(
 
     An earlier revision counts too, since a queued deploy may start while its client still waits.
     """
+    rules = read_revision_rules(view, revision)
     is_settled = revision.state in (DeployState.DEPLOYED, DeployState.PAUSED)
-    if not is_settled or not read_revision_rules(view, revision).reports_unchanged_outages:
+    if is_settled and rules.reports_unchanged_outages:
+        names = {s.Name for s in status.Services if s.State in (None, ServiceState.READY)}
+        names &= revision.snapshot.services.keys()
+    elif revision.state in _FAILED_STATES and rules.reports_outages_after_failures:
+        names = {service.Name for service in status.Services}
+    else:
         return status
-    names = {s.Name for s in status.Services if s.State in (None, ServiceState.READY)}
-    names &= revision.snapshot.services.keys()
     if (latest := find_latest(view, status.Name)) and latest.number != revision.number:
         names.difference_update(() if latest.state.is_final else list_written_services(latest))
     down = {

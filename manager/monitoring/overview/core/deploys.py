@@ -30,9 +30,18 @@ from manager.state.queries.secret_versions import (
     get_current_since_ns,
     get_kind_name,
 )
-from manager.state.queries.stacks import find_latest, keeps_old_behavior
-from skep.api.behavior_changes.v0_6 import FAILED_ROTATIONS, ONE_ROLLBACK_WARNING
-from skep.api.reasons.updates import UpdateReason, parse_update_message
+from manager.state.queries.stacks import find_latest, keeps_old_behavior, list_services
+from skep.api.behavior_changes.v0_6 import (
+    FAILED_FIRST_DEPLOYS,
+    FAILED_ROTATIONS,
+    ONE_ROLLBACK_WARNING,
+)
+from skep.api.reasons.updates import (
+    DeployReason,
+    UpdateReason,
+    parse_deploy_reason,
+    parse_update_message,
+)
 from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState, WatchState
 from skep.api.types.monitoring.overview import Finding
 from skep.api.types.monitoring.overview import FindingLevel as Level
@@ -141,11 +150,11 @@ def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
     """Report each stack whose last deploy is in progress or has failed."""
     revisions = sorted(view.stack_revisions.scan(), key=lambda revision: revision.number)
     for revision in {revision.stack: revision for revision in revisions}.values():
-        if (finding := _report_deploy(revision, now_ns)) is not None:
+        if (finding := _report_deploy(view, revision, now_ns)) is not None:
             yield finding
 
 
-def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
+def _report_deploy(view: View, revision: StackRevision, now_ns: int) -> Finding | None:
     match revision.state:
         case DeployState.DEPLOYING:
             level, reason, text = Level.PROGRESS, "deploying", "is being deployed"
@@ -156,7 +165,8 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
         case DeployState.ROLLBACK_FAILED:
             level, reason, text = Level.ERROR, "rollback-failed", "failed, and so did its rollback"
         case DeployState.ROLLED_BACK if is_recent(revision.progress_ns, now_ns):
-            level, reason, text = Level.WARNING, "deploy-rolled-back", "was rolled back"
+            level = Level.ERROR if _has_failed_to_create(view, revision) else Level.WARNING
+            reason, text = "deploy-rolled-back", "was rolled back"
         case DeployState.DEPLOYED if revision.watch is not None:
             return _report_watch(revision, revision.watch, now_ns)
         case _:
@@ -166,8 +176,20 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
     message += f": {revision.reason}" if revision.reason else ""
     if revision.state is DeployState.ROLLBACK_FAILED:
         message += "; once the cause is fixed, deploy or roll back again"
+    elif level is Level.ERROR:
+        message += f"; nothing runs, so deploy again, or run `skep stack rm {revision.stack}`"
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
     return FindingSubject("stack", revision.stack).report(level, reason, message, command)
+
+
+def _has_failed_to_create(view: View, revision: StackRevision) -> bool:
+    """Return whether a rollback that no user asked for has left a permanent stack empty."""
+    return not (
+        list_services(view, revision.stack)
+        or revision.preview
+        or DeployReason.ABORTED in parse_deploy_reason(revision.reason)
+        or is_change_disabled(view, FAILED_FIRST_DEPLOYS)
+    )
 
 
 def _report_watch(revision: StackRevision, watch: WatchPeriod, now_ns: int) -> Finding | None:

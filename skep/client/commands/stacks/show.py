@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from skep.api.behavior_changes.v0_5 import STACK_REVISION_NUMBERS, STATUS_OF_FAILED_STACKS
+from skep.api.behavior_changes.v0_6 import STATUS_OF_OUTAGES
 from skep.api.reasons.updates import DeployReason, parse_deploy_reason
 from skep.api.types.deploys.releases import build_release
 from skep.api.types.deploys.stacks import (
@@ -153,11 +154,21 @@ def _show_status(args: argparse.Namespace) -> int:
     status = api.get(path, StackStatus, query=query)
     state = "none" if status.Revision is None else status.Revision.State
     print_object(args, status, [state] if args.quiet else format_status(status))
-    if not _is_down_after_failure(status) or not status.Defaults.includes(STATUS_OF_FAILED_STACKS):
+    if not (outage := _describe_outage(status)):
         return ExitCode.OK
     if not args.quiet:
-        print_error(f"No task of stack {status.Name} is running.")
+        print_error(outage)
     return ExitCode.FAILED
+
+
+def _describe_outage(status: StackStatus) -> str:
+    """Describe the outage that fails the command; "" if there is none."""
+    if _is_down_after_failure(status) and status.Defaults.includes(STATUS_OF_FAILED_STACKS):
+        return f"No task of stack {status.Name} is running."
+    down = ", ".join(service.Name for service in status.Services if service.IsDown)
+    if down and status.Defaults.includes(STATUS_OF_OUTAGES):
+        return f"No task of {down} is healthy: `skep status` shows the cause."
+    return ""
 
 
 def _is_down_after_failure(status: StackStatus) -> bool:
@@ -197,7 +208,8 @@ LS = Command(
 )
 STATUS = Command(
     description="Show a stack's services, and the progress or the result of its last deploy. "
-    "From the defaults 0.5.0, it exits with 1 if the deploy has failed and no task runs.\n\n"
+    "From the defaults 0.5.0, it exits with 1 if the deploy has failed and no task runs; from "
+    "0.6.0, also if a service that no deploy works on has no healthy task.\n\n"
     f"{WAIT_HELP}",
     examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
     add_arguments=_add_status_arguments,

@@ -1,5 +1,7 @@
 """A failed deploy is one warning of `skep status`."""
 
+from contextlib import closing
+
 import pytest
 
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
@@ -43,3 +45,29 @@ def test_later_abort_is_reported_too(shop):
     shop.control("web", RolloutCommand.ABORT)
 
     assert list_reasons(shop) == ["deploy-rolled-back", "rollout-aborted"]
+
+
+def list_levels(shop):
+    return [finding.Level for finding in check_stacks(shop.view, shop.clock.now_ns())]
+
+
+@pytest.mark.parametrize(
+    ("level", "expected"),
+    [(CompatibilityLevel.V0_6, "error"), (CompatibilityLevel.V0_5, "warning")],
+)
+def test_failed_first_deploy_is_an_error(level, expected):
+    with closing(Shop()) as shop:
+        shop.set_level(level)
+
+        shop.deploy(stack(service("web", BROKEN)))
+
+        assert list_levels(shop) == [expected]
+
+
+def test_cancelled_first_deploy_is_a_warning():
+    with closing(Shop()) as shop:
+        shop.start(stack(service("web")))
+
+        shop.roll_back()
+
+        assert list_levels(shop) == ["warning"]

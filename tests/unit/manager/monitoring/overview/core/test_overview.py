@@ -224,10 +224,11 @@ async def test_failed_deploy_is_a_warning_for_a_day_or_until_the_next_deploy() -
         id="shop.1", stack="shop", number=1, state=DeployState.ROLLED_BACK, progress_ns=NOW_NS
     )
     deployed = replace(failed, id="shop.2", number=2, state=DeployState.DEPLOYED)
+    web = replace(WEB, spec=replace(WEB.spec, Labels={"com.docker.stack.namespace": "shop"}))
 
-    assert await list_findings(failed) == ["warning deploy-rolled-back"]
-    assert await list_findings(failed, later_ns=25 * HOUR_NS) == []
-    assert await list_findings(failed, deployed) == []
+    assert await list_findings(web, RUNNING, failed) == ["warning deploy-rolled-back"]
+    assert await list_findings(web, RUNNING, failed, later_ns=25 * HOUR_NS) == []
+    assert await list_findings(web, RUNNING, failed, deployed) == []
 
 
 async def test_draining_nodes_and_mixed_versions() -> None:

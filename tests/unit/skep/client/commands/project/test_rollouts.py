@@ -94,4 +94,4 @@ def test_services_whose_nodes_are_down_are_neither_promoted_nor_ready(
 
     assert "no new task of shop_web is running" in project.skep("promote", 1)
     assert "no new task of shop_web is running" in project.skep("promote --full web", 1)
-    assert project.skep("status --stack shop").endswith(" no task is running\n")
+    assert project.skep("status --stack shop", 1).endswith(" no task is running\n")
