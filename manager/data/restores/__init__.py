@@ -8,7 +8,8 @@
     core/group_restore.py  plans the restore of a whole group; core/group_start.py stores both
     driver.py           installs the staging volumes that stage.py fills
     load.py             loads a dump, in the one-off task of core/load_task.py
-    core/snapshots.py   decides who sees a snapshot, and chooses one
+    core/snapshots.py   decides who sees a snapshot
+    core/choice.py      chooses one; core/order.py finds the last despite a wrong clock
     core/volumes.py     gives a restored volume its owner, labels, claim and load command
     core/rollback.py    turns a failed restore back to the old data
     core/points.py      records the restored data in its claim, for later recoveries

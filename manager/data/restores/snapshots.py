@@ -17,12 +17,12 @@ from manager.data.repositories.core.access import (
     load_repository,
 )
 from manager.data.repositories.core.nodes import choose_repository_node
+from manager.data.restores.core.order import mark_postdated
 from manager.data.restores.core.snapshots import (
     StoredSnapshot,
     describe_snapshot,
     link_sets,
     mark_origins,
-    mark_postdated,
     select_permitted,
 )
 from manager.orchestrator.claims.core.consumers import State

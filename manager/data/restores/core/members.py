@@ -10,11 +10,8 @@ from msgspec.structs import replace
 from manager.data.core.copies import get_operation_prefix
 from manager.data.core.groups import DataGroup, find_group, list_written_together
 from manager.data.core.locations import DataLocation
-from manager.data.restores.core.snapshots import (
-    StoredSnapshot,
-    check_not_inherited,
-    choose_snapshot,
-)
+from manager.data.restores.core.choice import check_not_inherited, choose_snapshot
+from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.volumes import (
     choose_new_owner,
     find_location,

@@ -2,14 +2,83 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
 from manager.data.repositories.core.records import get_writer_id
+from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.queries.volume_ids import find_backup_record, list_volume_operations
+from manager.state.queries.volume_operations import are_backups_paused
+from skep.api.types.data.restores import VolumeRestoreRequest
 from skep.api.types.data.volume_steps import Snapshot
 from skep.process.times import SECOND_NS, from_api_time
 
 
-def would_be_recorded(state: State, snapshot: Snapshot, last_good: Snapshot) -> bool:
+def mark_postdated(state: State, snapshots: Sequence[StoredSnapshot]) -> list[StoredSnapshot]:
+    """Return the snapshots, with a mark on each that only its date puts after the last backup."""
+    records = (record.last_good for record in state.volume_backups)
+    last_ids = {good.snapshot_id for good in records if good}
+    lasts = {
+        stored.volume_id: stored
+        for stored in snapshots
+        if stored.id in last_ids and stored.id == _get_last_good_id(state, stored)
+    }
+
+    def is_postdated(stored: StoredSnapshot) -> bool:
+        last = lasts.get(stored.volume_id)
+        if last is None or last.id == stored.id or stored.time_ns < last.time_ns:
+            return False
+        if stored.is_in_future and not are_backups_paused(state):
+            return True
+        return _is_taken_before(state, stored.snapshot, last.snapshot)
+
+    return [replace(stored, is_postdated=is_postdated(stored)) for stored in snapshots]
+
+
+def sort_as_taken(
+    state: State, request: VolumeRestoreRequest, by_date: Sequence[StoredSnapshot]
+) -> list[StoredSnapshot]:
+    """Put the postdated snapshots before the last good backup, and those of the future first."""
+    last_id = _get_last_good_id(state, by_date[-1])
+    ordered = sorted(by_date, key=lambda stored: not (stored.is_postdated and stored.is_in_future))
+    # With `At`, a last backup whose clock was behind may be from after that time.
+    if request.At or not ordered[-1].is_postdated:
+        return ordered
+    return sorted(ordered, key=lambda stored: stored.id == last_id)
+
+
+def explain_order(
+    state: State,
+    by_date: Sequence[StoredSnapshot],
+    as_taken: Sequence[StoredSnapshot],
+    chosen: StoredSnapshot,
+) -> list[str]:
+    """Warn if the dates and the record disagree about the newest snapshot."""
+    last_id, latest = _get_last_good_id(state, chosen), by_date[-1]
+    last = next((stored for stored in by_date if stored.id == last_id), None)
+    if latest is not as_taken[-1] and latest.time_ns > chosen.time_ns:
+        date = "has a later date than the last backup"
+        date = "is dated in the future" if latest.is_in_future else date
+        return [f"the snapshot {latest.short_id} {date}, and was skipped"]
+    if last is None or last is as_taken[-1] or chosen.time_ns <= last.time_ns:
+        return []
+    if not _would_be_recorded(state, chosen.snapshot, last.snapshot):
+        return []
+    return [
+        f"the snapshot {chosen.short_id} has a later date than the last good backup, but is older "
+        f"if a clock was wrong: `skep volume restore {last.snapshot.Volume} --snapshot "
+        f"{last.short_id}` restores that backup"
+    ]
+
+
+def _get_last_good_id(state: State, stored: StoredSnapshot) -> str:
+    record = find_backup_record(state, *stored.volume_id)
+    return record.last_good.snapshot_id if record and record.last_good else ""
+
+
+def _would_be_recorded(state: State, snapshot: Snapshot, last_good: Snapshot) -> bool:
     """Return whether the record would name this snapshot, had it been taken after `last_good`.
 
     A restored cluster lacks its original's later records, and each scope has records of its own.
@@ -18,13 +87,13 @@ def would_be_recorded(state: State, snapshot: Snapshot, last_good: Snapshot) -> 
     return len(writers) == 1 and snapshot.WriterID == get_writer_id(state) != ""
 
 
-def is_taken_before(state: State, snapshot: Snapshot, last_good: Snapshot) -> bool:
+def _is_taken_before(state: State, snapshot: Snapshot, last_good: Snapshot) -> bool:
     """Return whether a snapshot is known to precede the last good backup, despite its date."""
     record = find_backup_record(state, snapshot.Volume, snapshot.Owner)
     # A date beyond all recorded ones may be right: a cluster can be forced anew from a stale log.
     if record is None or from_api_time(snapshot.Time) > record.latest_date_ns:
         return False
-    return would_be_recorded(state, snapshot, last_good) and not _may_be_unconfirmed(
+    return _would_be_recorded(state, snapshot, last_good) and not _may_be_unconfirmed(
         state, snapshot
     )
 

@@ -12,17 +12,16 @@ from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved
 from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node, map_architectures
+from manager.data.restores.core.choice import (
+    SnapshotChoice,
+    choose_snapshot,
+    explain_newer_left_behind,
+)
 from manager.data.restores.core.doubts import explain_refusal, list_standby_doubts
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.order import find_taken_ns
 from manager.data.restores.core.points import select_valid
-from manager.data.restores.core.snapshots import (
-    NoSuchSnapshot,
-    SnapshotChoice,
-    StoredSnapshot,
-    choose_snapshot,
-    explain_newer_left_behind,
-)
+from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot
 from manager.data.restores.core.standby import (
     StandbyOffer,
     define_from_standby,
