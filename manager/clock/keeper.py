@@ -23,7 +23,7 @@ from manager.clock.epoch_file import EpochFile
 from manager.loops.term import Term
 from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
-from manager.state.core.leader_time import MAX_SKEW_NS, TOLERANCE_NS
+from manager.state.core.leader_time import TOLERANCE_NS
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.downtimes import (
     MAX_SILENCE_NS,
@@ -38,7 +38,7 @@ from skep.process.clock import wait_for_poll
 from skep.process.notifier import Notifier
 from skep.process.supervisor import Loop
 from skep.process.tasks import wait_first
-from skep.process.times import HOUR_NS, SECOND_NS
+from skep.process.times import HOUR_NS, MAX_SKEW_NS, SECOND_NS
 
 log = structlog.get_logger(__name__)
 

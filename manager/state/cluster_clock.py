@@ -7,11 +7,12 @@ from collections.abc import Awaitable, Callable
 from threading import RLock
 from typing import Final
 
-from manager.state.core.leader_time import MAX_SKEW_NS, LeaderTime
+from manager.state.core.leader_time import LeaderTime
 from manager.state.core.query import View
 from manager.state.queries.compatibility import is_change_disabled
 from skep.api.behavior_changes.v0_5 import WRONG_LEADER_CLOCKS
 from skep.api.errors import Unavailable
+from skep.process.times import MAX_SKEW_NS
 
 _READING_PERIODS: Final = 3
 

@@ -18,6 +18,8 @@ SECOND_NS = 1000 * MILLISECOND_NS
 MINUTE_NS = 60 * SECOND_NS
 HOUR_NS = 60 * MINUTE_NS
 DAY_NS = 24 * HOUR_NS
+MAX_SKEW_NS = 5 * MINUTE_NS
+"""Of two clocks that differ by more, one is too wrong to sign or expire anything."""
 
 _DURATION_PART = re.compile(r"([0-9]{1,19}(?:\.[0-9]*)?|\.[0-9]+)(h|ms|us|µs|ns|m|s)")
 _DURATION = re.compile(f"(?:{_DURATION_PART.pattern})+")

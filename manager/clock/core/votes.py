@@ -13,7 +13,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.state.core.leader_time import MAX_SKEW_NS, TOLERANCE_NS
+from manager.state.core.leader_time import TOLERANCE_NS
+from skep.process.times import MAX_SKEW_NS
 
 _CONFIRMED_STEP_S: Final = 10.0
 _SINGLE_NODE_STEP_S: Final = 60.0

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from skep.process.times import MINUTE_NS, SECOND_NS
+from skep.process.times import SECOND_NS
 
 TOLERANCE_NS: Final = 10 * SECOND_NS
 """Two clocks that differ by at most this much are synchronized."""
-MAX_SKEW_NS: Final = 5 * MINUTE_NS
-"""Of two clocks that differ by more, one is too wrong to sign or expire anything."""
 
 _SLEW_DIVISOR: Final = 16
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from agent.data.restic.core.failures import PartialListing
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.data.cluster_backups import BackupChoice, ClusterSnapshot
-from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time, to_api_time
-
-_MAX_SKEW_NS: Final = 5 * MINUTE_NS
+from skep.process.times import MAX_SKEW_NS, SECOND_NS, from_api_time, to_api_time
 
 
 def choose_backup(
@@ -44,7 +41,7 @@ def choose_backup(
 
 def list_date_warnings(snapshot: ClusterSnapshot, now_ns: int) -> list[str]:
     """Warn of a backup from the future, unless its sequence shows that it was made last."""
-    if snapshot.Sequence or _get_ns(snapshot) <= now_ns + _MAX_SKEW_NS:
+    if snapshot.Sequence or _get_ns(snapshot) <= now_ns + MAX_SKEW_NS:
         return []
     return [
         f"the backup of {describe_time(snapshot)} is dated in the future, so one with an earlier "

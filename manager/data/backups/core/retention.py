@@ -8,13 +8,12 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 from manager.services.core.backup_settings import BackupSettings
-from manager.state.core.leader_time import MAX_SKEW_NS
 from manager.state.objects.backup import VolumeBackup
 from manager.state.objects.cluster import Downtime
 from manager.state.queries.downtimes import compute_running_ns
 from skep.api.labels.table.backups import Retention
 from skep.api.types.data.volume_steps import Snapshot
-from skep.process.times import SECOND_NS, from_api_time
+from skep.process.times import MAX_SKEW_NS, SECOND_NS, from_api_time
 
 _PERIOD_FORMATS: Final = {
     "hourly": "%Y-%m-%d %H%z",
