@@ -65,12 +65,14 @@ def compute_poll_delay_s(clock: Clock, interval_s: float) -> float:
     """Return the time until the next multiple of an interval on the monotonic clock.
 
     A process's polls then share their wake-ups, which cost an idle node more than their work.
+    The time is at least half an interval, since some loops compare or count their polls.
     """
-    return interval_s + _EARLY_WAKE_S - (clock.now_s() + _EARLY_WAKE_S) % interval_s
+    delay_s = interval_s + _EARLY_WAKE_S - (clock.now_s() + _EARLY_WAKE_S) % interval_s
+    return max(delay_s, interval_s / 2)
 
 
 async def wait_for_poll(clock: Clock, interval_s: float) -> None:
-    """Sleep until a poll is due, which is at most one interval. See `compute_poll_delay_s`."""
+    """Sleep for half an interval to a whole one. See `compute_poll_delay_s`."""
     await clock.sleep(compute_poll_delay_s(clock, interval_s))
 
 
