@@ -62,7 +62,7 @@ class ProbeFile:
             fd = stack.enter_context(TemporaryFile(dir=self._directory)).fileno()
             self._sector = stack.enter_context(mmap.mmap(-1, _SECTOR_BYTES))  # aligned memory
             self._resources = stack.pop_all()
-        # The page cache would write a whole page, which is eight times as much.
+        # The page cache would write a whole page.
         with suppress(OSError):  # not every file system has direct I/O
             fcntl.fcntl(fd, fcntl.F_SETFL, os.O_DIRECT)
         return fd
@@ -102,7 +102,9 @@ class DiskProbe:
                     if must_fit := needs_space or _looks_full(directory):
                         _write_new_files(directory)
                     else:
-                        self._files.setdefault(device, ProbeFile(directory)).write()
+                        if device not in self._files:
+                            self._files[device] = ProbeFile(directory)
+                        self._files[device].write()
             except FileNotFoundError:
                 continue  # the directory is created on first use
             except OSError as error:

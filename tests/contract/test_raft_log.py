@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import resource
 import shutil
 import sqlite3
 from collections.abc import AsyncIterator, Sequence
@@ -446,3 +447,17 @@ async def test_write_ahead_log_stays_small_though_writes_never_pause(tmp_path: P
     largest = (tmp_path / "raft.db-wal").stat().st_size
     await log.close()
     assert largest < 30 << 20
+
+
+async def test_probe_without_a_free_descriptor_still_writes_to_the_disk(path: Path) -> None:
+    (mark,) = path.parent.glob("*mark*")
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    async with open_storage(path) as (log, _):
+        os.utime(mark, (0, 0))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+        try:
+            await log.probe_disk()
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+        assert mark.stat().st_mtime > 0

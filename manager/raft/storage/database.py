@@ -92,12 +92,15 @@ class RaftFile:
         self._on_commit(state)
 
     def probe_disk(self) -> None:
-        """Make a synced write beside the log. A disk that refuses it for lack of space works."""
+        """Make a synced write beside the log, which changes nothing."""
         try:
             self._probe.write()
         except OSError as error:
             if error.errno not in NO_SPACE_ERRNOS | PROCESS_ERRNOS:
                 raise
+            # The mark needs no new space or descriptor, but its write takes a whole page.
+            self._mark.write(self._state.sequence)
+            self._mark.sync()
 
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
