@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
@@ -51,13 +50,7 @@ class RoleLoop:
                 while True:
                     while await self.reconcile():
                         pass
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(
-                            compute_poll_delay_s(self._store.clock, _POLL_S)
-                        ):
-                            await anext(changes)
-                    while changes.poll():  # the next pass covers all changes so far
-                        pass
+                    await changes.wait_for_change(compute_poll_delay_s(self._store.clock, _POLL_S))
 
     async def reconcile(self) -> bool:
         """Apply the planned actions; return whether any succeeded, since more may then be due.

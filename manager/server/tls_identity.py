@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -134,9 +133,7 @@ class TlsState:
                 while True:
                     await self._refresh()
                     delay_s = compute_poll_delay_s(self._store.clock, _POLL_INTERVAL_S)
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(delay_s):
-                            await anext(changes)
+                    await changes.wait_for_change(delay_s)
 
     async def _refresh(self) -> None:
         version = self._file_version()

@@ -13,7 +13,7 @@ import gc
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from threading import RLock
 from typing import Any, Final, TypeVar
@@ -342,6 +342,14 @@ class StoreWatch:
             self._wakeup.clear()
             await self._wakeup.wait()
         return events
+
+    async def wait_for_change(self, timeout_s: float) -> None:
+        """Wait for a change or the time-out, and drop all events, for a caller that rereads."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await anext(self)
+        while self.poll():
+            pass
 
     def poll(self) -> list[StoreEvent]:
         """Return the next list of events without waiting; [] if there is none."""
