@@ -21,6 +21,7 @@ from agent.diagnostics.report import DiagnosticsEnv
 from agent.feature import DaemonContext
 from agent.features import FEATURES
 from agent.health.disks import read_space
+from agent.host.cached_interfaces import CachedInterfaces
 from agent.host.core.addresses import HostInterfaces
 from agent.host.firewall import find_blocking_chain
 from agent.host.interfaces import (
@@ -29,7 +30,6 @@ from agent.host.interfaces import (
     list_addresses,
     list_interfaces,
     list_link_names,
-    read_host_networks,
 )
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
@@ -105,6 +105,7 @@ class SwarmWiring(Struct, frozen=True):
     tracker: TrackerClient
     api_port: ApiPort
     supervisor: LoopSupervisor
+    interfaces: CachedInterfaces
 
     @property
     def view(self) -> SwarmView:
@@ -129,6 +130,7 @@ class SwarmWiring(Struct, frozen=True):
             await self.membership.node.pause(stops_tasks=not keep_tasks_running)
             await self.membership.node.stop()
         self.manager.close()
+        self.interfaces.close()
 
 
 def prepare(
@@ -153,6 +155,7 @@ def prepare(
         TrackerClient(),
         api_port,
         LoopSupervisor(SystemClock(), SystemRandom().random, LOOP_BACKOFF),
+        CachedInterfaces(),
     )
 
 
@@ -182,7 +185,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
     file = DiskNodeFile(settings.data_root / SWARM_DIRECTORY)
     clock = SystemClock()
 
-    host_networks = partial(_read_host_networks, engine)
+    host_networks = partial(_read_host_networks, swarm, engine)
     describe_node = partial(_describe_node, engine)
     app.state.image_collector = collector = ImageCollector(
         engine.containers.images,
@@ -195,7 +198,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
     app.state.volume_meter = VolumeMeter(engine.containers.volumes.disk.usage, clock)
 
     shared = swarm.membership, swarm.access, swarm.api_port, swarm.tracker, collector, log_keeper
-    daemon = DaemonContext(engine, app, clock, SystemRandom().random, *shared)
+    daemon = DaemonContext(engine, app, clock, SystemRandom().random, *shared, swarm.interfaces)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         swarm.membership.address_problems = ()
@@ -221,7 +224,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine, log_keeper: TaskLogKee
         find_source_address=find_source_address,
         find_connected_source=find_connected_source,
         ask_source_address=ca_client.ask_source_address,
-        list_addresses=list_addresses,
+        list_addresses=swarm.interfaces.list_addresses,
         list_link_names=list_link_names,
         host_networks=host_networks,
         has_auto_unlock=swarm.config.auto_unlock is not None,
@@ -306,10 +309,11 @@ async def _read_host_interfaces(swarm: SwarmWiring, engine: Engine) -> HostInter
     return HostInterfaces(interfaces, subnets, swarm.config.default_advertise)
 
 
-async def _read_host_networks(engine: Engine) -> HostNetworks:
+async def _read_host_networks(swarm: SwarmWiring, engine: Engine) -> HostNetworks:
     networks = engine.containers.networks.store.all()
     bridges = (network for network in networks if network.driver == "bridge")
-    return await read_host_networks([s.subnet for bridge in bridges for s in bridge.subnets])
+    subnets = [subnet.subnet for bridge in bridges for subnet in bridge.subnets]
+    return await swarm.interfaces.read_host_networks(subnets)
 
 
 async def _describe_node(engine: Engine) -> NodeDescription:

@@ -9,6 +9,7 @@ from typing import Final
 from agent.feature import DaemonContext, NodeContext, NodeFeature, log_failure
 from agent.health.monitor import HealthMonitor
 from agent.hooks import HeartbeatHooks, Hooks
+from agent.host.cached_interfaces import CachedInterfaces
 from agent.host.interfaces import list_interfaces
 from agent.link.messages import SessionMessage
 from agent.overlay.bridge_subnets import BridgeSubnets
@@ -56,7 +57,7 @@ def _create(context: NodeContext) -> Hooks:
     mtu = MtuTracker(
         engine.overlay,
         clock,
-        list_interfaces,
+        context.get(CachedInterfaces).list_interfaces,
         lambda: (node.data_path_address, node.state.local),  # the data path may be NATed
         engine.wireguard,
     )
