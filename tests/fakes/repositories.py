@@ -119,7 +119,7 @@ class FakeRepositories:
                     ScopeID=step.ScopeID,
                     ClusterID=step.ClusterID, WriterID=step.WriterID, IsDump=bool(step.Dump),
                     SizeBytes=self.size_bytes, FileCount=min(self.size_bytes, 1),
-                    SetID=step.SetID, SetVolumes=step.SetVolumes,
+                    SetID=step.SetID, SetVolumes=step.SetVolumes, Sequence=step.Sequence,
                 )  # fmt: skip
                 repository.snapshots += [] if step.IsWarmUp else [snapshot]
                 return snapshot

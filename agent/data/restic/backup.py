@@ -102,6 +102,7 @@ class _VolumeBackup:
             SetID=step.SetID,
             SetVolumes=step.SetVolumes,
             Architecture="" if step.Dump else step.Architecture,
+            Sequence=step.Sequence,
         )
 
     async def warm_up(self) -> Snapshot:

@@ -225,6 +225,7 @@ def _build_step(
         WriterID=get_writer_id(run.view()),
         Architecture=find_volume_architecture(run.view(), volume, run.operation.owner, ()),
         Time=to_api_time(time_ns),
+        Sequence=run.operation.sequence,
         SetID=run.id if is_set else "",
         SetVolumes=run.operation.volumes if is_set else [],
     )

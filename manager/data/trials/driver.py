@@ -13,6 +13,7 @@ from manager.data.operations.task_output import read_last_lines
 from manager.data.repositories.open import wait_for_turn
 from manager.data.restores.core.progress import get_restore, update_volume
 from manager.data.restores.core.snapshots import SHORT_ID_LENGTH
+from manager.data.restores.core.volumes import fit_to_schema
 from manager.data.restores.stage import stage_volumes
 from manager.data.trials.core.plan import explain_interruption, list_consumers
 from manager.data.trials.core.records import record_trial
@@ -131,6 +132,7 @@ async def _find_snapshots(run: OperationRun) -> None:
                 f"the snapshot {id_[:SHORT_ID_LENGTH]} of {volume.name} is missing in "
                 f"{volume.repository}{problem}"
             )
+        snapshot = fit_to_schema(run.view(), snapshot)
         await run.update(partial(update_volume, index=index, snapshot=snapshot))
 
 

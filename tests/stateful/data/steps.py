@@ -219,6 +219,7 @@ class Steps:
             ID=f"{len(snapshots) + 1:08}".ljust(64, "0"),
             SizeBytes=len(writes),
             FileCount=len(writes),
+            Sequence=step.Sequence,
             **{name: getattr(step, name) for name in fields},
         )
         if not step.IsWarmUp:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import Final
 
-from agent.data.restic.core.snapshots import ResticSnapshot, SnapshotSpec
+from agent.data.restic.core.snapshots import SEQUENCE_TAG, ResticSnapshot, SnapshotSpec
 from skep.api.types.data.cluster_backups import ClusterSnapshot, SnapshotOrigin
 from skep.api.types.data.volume_steps import BackUpImage, BackUpState
 from skep.process.times import from_api_time, to_api_time
@@ -20,8 +19,6 @@ _CLUSTER: Final = "skep.cluster"
 _WRITER: Final = "skep.writer"
 _CONTENT: Final = "skep.content"
 _IMAGES: Final = "skep.images"
-_SEQUENCE: Final = "skep.sequence"
-_NUMBER: Final = re.compile(r"[0-9]{1,19}")
 
 
 def build_image_spec(step: BackUpImage) -> SnapshotSpec:
@@ -33,7 +30,7 @@ def build_state_spec(step: BackUpState) -> SnapshotSpec:
     """Describe the snapshot of the state."""
     images = ".".join(f"{key}-{id_}" for key, id_ in sorted(step.Images.items()))
     content = "state" if step.IsComplete else "incomplete-state"
-    tags = {_CONTENT: content, _IMAGES: images, _SEQUENCE: str(step.Sequence or "")}
+    tags = {_CONTENT: content, _IMAGES: images, SEQUENCE_TAG: str(step.Sequence or "")}
     return _build_spec(step.Origin, tags)
 
 
@@ -41,7 +38,7 @@ def read_snapshots(entries: Iterable[ResticSnapshot]) -> list[ClusterSnapshot]:
     """Return the snapshots of states and images, oldest first."""
     snapshots = []
     for entry in sorted(entries, key=lambda entry: (from_api_time(entry.time), entry.id)):
-        content, sequence = entry.get_tag(_CONTENT), entry.get_tag(_SEQUENCE)
+        content = entry.get_tag(_CONTENT)
         pairs = (pair.partition("-") for pair in entry.get_tag(_IMAGES).split("."))
         origin = SnapshotOrigin(
             ClusterID=entry.get_tag(_CLUSTER),
@@ -55,7 +52,7 @@ def read_snapshots(entries: Iterable[ResticSnapshot]) -> list[ClusterSnapshot]:
                 IsState=content != "image",
                 IsComplete=content != "incomplete-state",
                 Images={key: id_ for key, _, id_ in pairs if id_},
-                Sequence=int(sequence) if _NUMBER.fullmatch(sequence) else 0,
+                Sequence=entry.sequence,
             )
             snapshots.append(snapshot)
     return snapshots

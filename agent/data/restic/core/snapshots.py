@@ -20,6 +20,7 @@ from skep.api.types.data.volume_steps import BackUpVolume, Snapshot
 from skep.process.times import from_api_time, to_api_time
 
 RECEIPT_FILE: Final = "receipt"
+SEQUENCE_TAG: Final = "skep.sequence"
 
 _VOLUME: Final = "skep.source"
 _CLUSTER: Final = "skep.cluster"
@@ -38,6 +39,7 @@ _MEMBERS: Final = "skep.members"
 _ARCHITECTURE: Final = "skep.architecture"
 _VOLUME_NAME: Final = re.compile(r"[a-zA-Z0-9][\w.-]{0,254}", re.ASCII)
 _COUNT: Final = re.compile(r"[0-9]{1,18}")
+_SEQUENCE: Final = re.compile(r"[0-9]{1,19}")
 
 
 class SnapshotSpec(Struct, frozen=True, kw_only=True):
@@ -61,6 +63,12 @@ class ResticSnapshot(Struct, frozen=True, kw_only=True):
         tags = (tag.partition("=") for tag in self.tags or ())
         return next((unquote(value) for key, _, value in tags if key == name), "")
 
+    @property
+    def sequence(self) -> int:
+        """The order of its backup, which no wrong clock changes; 0 without a valid tag."""
+        text = self.get_tag(SEQUENCE_TAG)
+        return int(text) if _SEQUENCE.fullmatch(text) else 0
+
 
 def format_tags(tags: dict[str, str]) -> str:
     """Return the argument of `--tag`, which restic splits at commas."""
@@ -78,7 +86,8 @@ def build_backup_spec(step: BackUpVolume, token: str) -> SnapshotSpec:
     members = {_SET: step.SetID, _MEMBERS: " ".join(step.SetVolumes)}
     owners = {_OWNER: step.Owner, _SCOPE: step.ScopeID, _PREVIEW: step.PreviewID}
     data = {_CONTENT: content, _ARCHITECTURE: "" if step.Dump else step.Architecture}
-    return _build_spec(step, members | owners | data | {_BACKUP: token})
+    run = {_BACKUP: token, SEQUENCE_TAG: str(step.Sequence or "")}
+    return _build_spec(step, members | owners | data | run)
 
 
 def build_receipt_spec(
@@ -155,4 +164,5 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         SetID=entry.get_tag(_SET),
         SetVolumes=members,
         Architecture=entry.get_tag(_ARCHITECTURE),
+        Sequence=entry.sequence,
     )

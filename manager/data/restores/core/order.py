@@ -40,13 +40,32 @@ def mark_postdated(state: State, snapshots: Sequence[StoredSnapshot]) -> list[St
 def sort_as_taken(
     state: State, request: VolumeRestoreRequest, by_date: Sequence[StoredSnapshot]
 ) -> list[StoredSnapshot]:
-    """Put the postdated snapshots before the last good backup, and those of the future first."""
+    """Sort by sequence, and then by the record, which also knows of snapshots without one.
+
+    The postdated snapshots go before the last good backup, and those of the future first.
+    """
     last_id = _get_last_good_id(state, by_date[-1])
-    ordered = sorted(by_date, key=lambda stored: not (stored.is_postdated and stored.is_in_future))
+    ordered = by_date if request.At else _sort_by_sequence(state, by_date, last_id)
+    ordered = sorted(ordered, key=lambda stored: not (stored.is_postdated and stored.is_in_future))
     # With `At`, a last backup whose clock was behind may be from after that time.
     if request.At or not ordered[-1].is_postdated:
         return ordered
     return sorted(ordered, key=lambda stored: stored.id == last_id)
+
+
+def _sort_by_sequence(
+    state: State, by_date: Sequence[StoredSnapshot], last_id: str
+) -> Sequence[StoredSnapshot]:
+    """Date no snapshot later than one with a higher sequence. Each writer has its own sequence."""
+    own_last = (get_writer_id(state), last_id)
+    # A cluster that is forced anew from a stale log may continue with a lower sequence.
+    tagged = [s for s in by_date if s.snapshot.Sequence and (s.snapshot.WriterID, s.id) != own_last]
+    times_ns, limits_ns = dict[str, int](), dict[str, int]()
+    for stored in sorted(tagged, key=lambda stored: -stored.snapshot.Sequence):
+        writer_id = stored.snapshot.WriterID
+        limit_ns = min(stored.time_ns, limits_ns.get(writer_id, stored.time_ns))
+        times_ns[stored.id] = limits_ns[writer_id] = limit_ns
+    return sorted(by_date, key=lambda s: (times_ns.get(s.id, s.time_ns), s.snapshot.Sequence))
 
 
 def explain_order(

@@ -117,14 +117,15 @@ def define_volume(
     if stored is None:
         return volume
     load = _find_load(state, volume, stored) if stored.snapshot.IsDump and not is_raw else None
-    if state.schema < FIELDS[Snapshot]["SetID"]:  # a newer cluster may have taken it
-        stored = replace(
-            stored,
-            snapshot=replace(stored.snapshot, ScopeID="", PreviewID="", SetID="", SetVolumes=[]),
-        )
-    if state.schema < FIELDS[Snapshot]["Architecture"]:
-        stored = replace(stored, snapshot=replace(stored.snapshot, Architecture=""))
-    return replace(volume, repository=stored.repository, snapshot=stored.snapshot, load=load)
+    snapshot = fit_to_schema(state, stored.snapshot)
+    return replace(volume, repository=stored.repository, snapshot=snapshot, load=load)
+
+
+def fit_to_schema(state: State, snapshot: Snapshot) -> Snapshot:
+    """Drop the fields that older managers cannot store. A newer node may have listed them."""
+    blank = Snapshot(ID="", Time="", Volume="")
+    names = (name for name, schema in FIELDS[Snapshot].items() if state.schema < schema)
+    return replace(snapshot, **{name: getattr(blank, name) for name in names})
 
 
 def list_loaders(state: State, volumes: Sequence[RestoredVolume]) -> list[VolumeConsumer]:

@@ -326,6 +326,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     SetID:       shared by the snapshots that one backup has taken of the volumes `SetVolumes`.
                  Both are empty for a volume that was backed up alone.
     Architecture:  the only processor architecture that can read its files; "" if none is known.
+    Sequence:    that of its operation, which grows under one `WriterID`; 0 if it is not known.
     Warnings:    what restic could not keep; only in the result of `BackUpVolume`.
     """
 
@@ -344,6 +345,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     SetID: str = ""
     SetVolumes: list[str] = field(default_factory=list)
     Architecture: str = ""
+    Sequence: int = 0
     Warnings: list[str] = field(default_factory=list)
 
     @property
@@ -372,6 +374,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     PreviewID: str = ""
     WriterID: str = ""
     Architecture: str = ""
+    Sequence: int = 0
     ContainerID: str = ""
     Dump: str = ""
     Before: str = ""

@@ -32,6 +32,7 @@ def test_volume_without_labels_is_copied_to_the_swarms_repository(shop):
 
     [snapshot] = shop.restic.snapshots
     assert (snapshot.Volume, snapshot.Owner, snapshot.IsDump) == ("pg", "shop", False)
+    assert snapshot.Sequence == operation.sequence > 0
     assert operation.message == f"pg is in snapshot {snapshot.ID[:8]} of backups"
     assert shop.record("pg").last_good.snapshot_id == snapshot.ID
 

@@ -79,6 +79,35 @@ def test_restored_cluster_takes_the_later_snapshots_of_its_original(world):
     assert choose(world) == (later.ID, [])
 
 
+@pytest.mark.parametrize("age_h", [1, -72])
+def test_restored_cluster_takes_the_last_snapshot_by_its_sequence(world, age_h):
+    home = world.run(app("db", volume("shop_pg")))
+    record(world, world.back_up("shop_pg", age_h=9, WriterID="original", Sequence=1))
+    postdated = world.back_up("shop_pg", age_h=age_h, WriterID="original", Sequence=2)
+    last = world.back_up("shop_pg", age_h=12, WriterID="original", Sequence=3)
+
+    chosen_id, [warning] = choose(world)
+
+    assert chosen_id == last.ID
+    assert warning.startswith(f"the snapshot {postdated.ID[:8]} ")
+    assert recover(world, home) == [last.ID]
+
+
+def test_time_selects_by_date_despite_the_sequence(world):
+    postdated = world.back_up("shop_pg", WriterID="original", Sequence=1)
+    world.back_up("shop_pg", age_h=5, WriterID="original", Sequence=2)
+
+    assert choose(world, At=postdated.Time)[0] == postdated.ID
+
+
+@pytest.mark.parametrize("writer", ["original", "writer"])
+def test_higher_sequence_from_before_a_lost_state_does_not_hide_a_newer_backup(world, writer):
+    world.back_up("shop_pg", age_h=5, WriterID=writer, Sequence=9)
+    record(world, last := world.back_up("shop_pg", Sequence=1))
+
+    assert choose(world) == (last.ID, [])
+
+
 @pytest.mark.parametrize("has_written", [True, False])
 def test_failed_backup_accounts_only_for_the_snapshot_of_its_own_time(world, has_written):
     later, last = back_up_out_of_order(world)

@@ -49,6 +49,13 @@ def test_snapshot_with_a_receipt_is_listed_with_its_sizes():
     ]
 
 
+@pytest.mark.parametrize(("sequence", "listed"), [(18 * 10**17, 18 * 10**17), (0, 0), (-1, 0)])
+def test_snapshot_keeps_a_valid_sequence(sequence, listed):
+    [snapshot] = snapshots.select_complete(write_backup("a", replace(STEP, Sequence=sequence)))
+
+    assert snapshot.Sequence == listed
+
+
 def test_snapshots_are_listed_by_time_in_utc():
     earlier = write_backup("b", replace(STEP, Time="2026-01-01T00:30:00+01:00"))
 
