@@ -41,12 +41,26 @@ def is_only_in_other_scopes(view: View, inventory: ImageInventory, image: LocalI
 def check_stranded_images(images: Mapping[str, str]) -> Iterator[Finding]:
     """Report the result of `find_stranded_images`."""
     for name, image in images.items():
-        message = (
-            f"its image {image} is in no registry, and has stayed with the stack's former scope, "
-            "so no new task can start: build and deploy it again"
-        )
         subject = FindingSubject("service", name)
-        yield subject.report(FindingLevel.ERROR, "image-missing", message, "skep deploy")
+        yield subject.report(FindingLevel.ERROR, "image-missing", _describe(image), "skep deploy")
+
+
+def describe_stranded_return(view: View, inventory: ImageInventory, service: Service) -> str:
+    """Warn of a return to an image that has stayed with the former scope; "" for any other."""
+    image = _find_unrecorded_image(view.unfiltered, service)
+    if image is None or not is_only_in_other_scopes(view.unfiltered, inventory, image):
+        return ""
+    name, tasks = get_image(service.spec.TaskTemplate), view.tasks.by(service=service.id)
+    # Without this evidence, a team could probe for another team's images.
+    has_run = any(task.running_ns and get_image(task.spec) == name for task in tasks)
+    return _describe(image.display_name) if has_run else ""
+
+
+def _describe(image: str) -> str:
+    return (
+        f"its image {image} is in no registry, and has stayed with the stack's former scope, "
+        "so no new task can start: build and deploy it again"
+    )
 
 
 def _find_unrecorded_image(view: View, service: Service) -> LocalImage | None:

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final
 
 from manager.images.core.inventory import ImageInventory, NodeImage
+from manager.images.core.stranded import describe_stranded_return
 from manager.orchestrator.core.slots import list_eligible_node_ids
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
@@ -34,6 +35,9 @@ def iter_image_warnings(
     except InvalidReference:
         return
     if not reference.digest:
+        return
+    if is_new and (stranded := describe_stranded_return(view, inventory, service)):
+        yield stranded
         return
     namespaces = [namespace] if namespace else None
 

@@ -108,9 +108,10 @@ def explain_unknown_outcome(view: View | Transaction, task: Task) -> str:
             "daemon, or let it reach the managers"
         )
     remedy = describe_remedy(NodeFault.DOWN, collect_node_facts(view, node, has_quorum=True))
+    # A failed deploy keeps this text, so it must still be true once the node is back.
     return (
-        f"the outcome of its run is unknown: {name} is down, and the job may still run there. "
-        f"{remedy}. Then check the job's work before you run it again"
+        f"the outcome of its run is unknown: {name} went down, and the job may run there until "
+        f"that node is back. {remedy}. Then check the job's work before you run it again"
     )
 
 

@@ -94,6 +94,17 @@ async def test_deploy_survives_a_jump_of_all_clocks_and_its_correction(cluster, 
     assert max(task.meta.created_ns for task in first) <= cluster.world.now_ns()
 
 
+@simulated(managers=1, workers=1)
+async def test_status_names_the_clock_of_a_worker_that_has_booted_days_behind(cluster):
+    cluster["w1"].clock_offset_s = -3 * DAY_S
+
+    await faults.cut_power(cluster, cluster["w1"], 1)
+    await asyncio.sleep(90)
+
+    [problem] = (await cluster.read_overview()).Problems
+    assert (problem.Reason, "its clock" in problem.Message) == ("node-down", True)
+
+
 @simulated(managers=1, workers=2)
 async def test_leader_with_a_wrong_clock_signs_nothing_and_is_the_one_finding(cluster):
     chain = get_chain(cluster["m1"])

@@ -119,6 +119,7 @@ async def test_lost_node_stops_each_deploy_until_its_return_or_removal(cluster, 
     await asyncio.sleep(15)
 
     assert cluster.list_running(MIGRATION) == []
+    assert not any("w1 is down" in p.Message for p in (await cluster.read_overview()).Problems)
     await shop.deploy()
     assert await wait_for_result(cluster, shop) == ("deployed", "")
 

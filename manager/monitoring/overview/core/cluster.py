@@ -41,8 +41,8 @@ from skep.pki.errors import BadCertificate
 from skep.process.times import SECOND_NS
 
 _STILL_SERVING_HINT = (
-    "its machine answers, and any tasks that run there still get traffic, so check its daemon and "
-    "its link to the leader"
+    "its machine answers, and any tasks that run there still get traffic, so check its daemon, "
+    "its clock and its link to the leader"
 )
 
 _CLUSTER: Final = FindingSubject("cluster")

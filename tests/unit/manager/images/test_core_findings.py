@@ -221,28 +221,29 @@ def test_drain_of_the_last_node_ends_and_names_the_last_copy(cluster):
     assert "this node has the last copy" in status.Images[0].Reason
 
 
+def give_stack_to(cluster, scope):
+    def store(tx):
+        policy = AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=["shop"])])
+        if old := tx.access_settings.get(ACCESS_SETTINGS_ID):
+            tx.access_settings.update(replace(old, policy=policy))
+        else:
+            tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
+
+    cluster.call(cluster.leader.store.update(store))
+    cluster.wait(2)
+
+
 @pytest.mark.parametrize(
     ("namespace", "is_job", "names"),
     [("alpha", False, ["web"]), ("alpha", True, ["web"]), ("", False, [])],
 )
 def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, is_job, names):
-    def give_stack_to(scope):
-        def store(tx):
-            policy = AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=["shop"])])
-            if old := tx.access_settings.get(ACCESS_SETTINGS_ID):
-                tx.access_settings.update(replace(old, policy=policy))
-            else:
-                tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
-
-        cluster.call(cluster.leader.store.update(store))
-        cluster.wait(2)
-
     def list_findings(stack):
         view = ScopedView(cluster.view.state, [stack])
         findings = check_stranded_images(find_stranded_images(view, cluster.tracker.inventory))
         return [(finding.Level, finding.Name) for finding in findings]
 
-    give_stack_to("alpha")
+    give_stack_to(cluster, "alpha")
     for node_id in cluster.keepers:
         cluster.build(node_id, 1, Namespace=namespace)
     spec = replace(web(), Labels={NAMESPACE_LABEL: "shop"})
@@ -256,7 +257,25 @@ def test_image_that_stays_with_the_former_scope_is_an_error(cluster, namespace, 
         cluster.agents[task.node_id]._enter(task.id, TaskState.COMPLETE)
     assert list_findings("shop") == []
 
-    give_stack_to("beta")
+    give_stack_to(cluster, "beta")
 
     assert list_findings("shop") == [("error", name) for name in names]
     assert list_findings("other") == []
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_plan_names_the_former_scope_only_for_an_image_that_the_service_has_run(cluster, has_run):
+    for number, scope in enumerate(("alpha", "beta"), 1):
+        give_stack_to(cluster, scope)
+        for node_id in cluster.keepers:
+            cluster.build(node_id, number, Namespace=scope)
+        if has_run or scope == "beta":
+            cluster.deploy(stack(service("web", pin(number))))
+
+    if has_run:
+        plan = cluster.call(plan_rollback(cluster.env, "shop", StackRollbackRequest()))
+    else:
+        plan = cluster.plan(stack(service("web", pin(1))))
+
+    [warning] = plan.Warnings
+    assert ("has stayed with the stack's former scope" in warning) == has_run
