@@ -1,10 +1,12 @@
 """A deploy succeeds only if its unchanged services run too, but is not rolled back for them."""
 
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from manager.reporting.traffic_verdicts import SLOW_RESPONSES
 from skep.client import waiting
 from skep.process.times import SECOND_NS
 from tests.unit.manager.stacks.harness import CANARY, service, stack
@@ -170,6 +172,15 @@ def test_rollback_fails_but_stays_if_requests_fail_after_it(
     assert ("Requests to shop_web are failing" in output) == bool(exit_code)
     assert "undoes this deploy" not in output
     assert (shop.revision.State, shop.images["web"]) == (state, ["v1:latest"])
+
+
+def test_rollback_fails_if_requests_still_hang_after_it(project, shop, monkeypatch):
+    for image in ("v1", "v2"):
+        deploy(project, image)
+    hang = partial(report_errors, shop, 1, started_ns=shop.clock.now_ns(), reason=SLOW_RESPONSES)
+    monkeypatch.setattr(waiting.time, "sleep", lambda _: hang())
+
+    assert "Requests to shop_web are failing" in project.skep("rollback", 1)
 
 
 def test_errors_from_before_a_rollback_neither_fail_nor_hold_it(project, shop, monkeypatch):
