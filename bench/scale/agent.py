@@ -90,6 +90,9 @@ class Counts(msgspec.Struct):
     sessions_lost: int = 0
     tasks_started: int = 0
     tasks_stopped: int = 0
+    heartbeats: int = 0
+    health_reports: int = 0
+    task_reports: int = 0
     last_error: str = ""
 
 
@@ -186,7 +189,7 @@ class SimulatedAgent:
                 )
             ),
             _share_images(link),
-            _report_health(link),
+            _report_health(link, self._shared.counts),
             VolumeReporter(lambda: _VOLUMES, Notifier(), link.clock).run(link),
         ]
 
@@ -204,6 +207,7 @@ class SimulatedAgent:
         )
         if self.gateway is not None:
             request.traffic.extend(self.gateway.take_report())
+        self._shared.counts.heartbeats += 1
         response = await link.call(calls.HEARTBEAT, request)
         self._usage_period_s = response.usage_period_ms / 1000
         if self.gateway is not None:
@@ -245,6 +249,7 @@ class SimulatedAgent:
                 status = request.updates.add(task_id=task_id).status
                 status.version = 1
                 status.msgpack = _encode_running(task_id) if should_run else _STOPPED
+            self._shared.counts.task_reports += 1
             try:
                 await link.call(calls.REPORT_TASKS, request)
             except Overloaded as error:
@@ -287,7 +292,7 @@ class SimulatedAgent:
             is_first = False
 
 
-async def _report_health(link: Link) -> None:
+async def _report_health(link: Link, counts: Counts) -> None:
     """Send the reports of `HealthReporter`, without its search for a change in every second."""
     report = msgspec.msgpack.encode(HealthMonitor(link.clock).build_report())
     request = wire.ReportHealthRequest(session_id=link.session_id, report=report, pending_check="")
@@ -296,6 +301,7 @@ async def _report_health(link: Link) -> None:
         await asyncio.Event().wait()
     await asyncio.sleep(random.random() * response.period_ms / 1000)
     while True:
+        counts.health_reports += 1
         response = await link.call(calls.REPORT_HEALTH, request)
         await asyncio.sleep(response.period_ms / 1000)
 

@@ -16,10 +16,15 @@ from tests.support.waiting import wait_until
 
 
 @contextmanager
-def run_cluster(size: int, release: Path | None = None) -> Iterator[list[ManagerProcess]]:
+def run_cluster(
+    size: int, release: Path | None = None, python: str | None = None
+) -> Iterator[list[ManagerProcess]]:
     """Yield the managers of a new cluster. An error prints the ends of their logs."""
     with tempfile.TemporaryDirectory(prefix="skep-bench-") as directory, ExitStack() as stack:
-        managers = [ManagerProcess(Path(directory, f"m{n}"), release=release) for n in range(size)]
+        managers = [
+            ManagerProcess(Path(directory, f"m{n}"), release=release, python=python)
+            for n in range(size)
+        ]
         for manager in managers:
             stack.callback(manager.kill)
         managers[0].init()

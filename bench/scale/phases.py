@@ -55,7 +55,11 @@ class Run:
         report, tasks = self._report, services * replicas
         self._create_service("probe", 0)
         before_bytes, started_s = self._read_leader_memory(), time.perf_counter()
-        with self._probe("meanwhile"), self._measure_cpu("for a task", tasks / 1e6, "µs"):
+        with (
+            self._probe("meanwhile"),
+            self._measure_cpu("for a task", tasks / 1e6, "µs"),
+            self._count_agent_calls(tasks),
+        ):
             for number in range(services):
                 self._create_service(f"web{number}", replicas)
             self._fleet.wait_until(lambda counts: counts.tasks_started >= tasks, self._timeout_s)
@@ -115,10 +119,25 @@ class Run:
             yield
         for kind, probe, target_ms in (("read", reads, 100), ("write", writes, 50)):
             median_ms, p99_ms = map(probe.compute_quantile_ms, (0.5, 0.99))
+            self._report.add_info(f"{kind}s sent, {phase}", probe.rate_per_s, "/s")
             self._report.add_info(f"median of {probe.count:,} {kind}s, {phase}", median_ms, "ms")
             self._report.add(f"p99 of a {kind}, {phase}", p99_ms, "ms", target_ms, least=False)
         failures = reads.failures + writes.failures
         self._report.add(f"failed requests, {phase}", failures, "", 0, least=False)
+
+    @contextmanager
+    def _count_agent_calls(self, tasks: int) -> Iterator[None]:
+        """Report the agents' calls during the block. The leader sets the periods of some."""
+        before, started_s = self._fleet.counts, time.perf_counter()
+        yield
+        after, duration_s = self._fleet.counts, time.perf_counter() - started_s
+        for name, count in (
+            ("heartbeats", after.heartbeats - before.heartbeats),
+            ("health reports", after.health_reports - before.health_reports),
+        ):
+            self._report.add_info(f"agents' {name}", count / duration_s, "/s")
+        task_reports = after.task_reports - before.task_reports
+        self._report.add_info("tasks in an agent's report", tasks / task_reports, "")
 
     @contextmanager
     def _measure_cpu(self, title: str, divisor: float, unit: str) -> Iterator[None]:

@@ -1,4 +1,4 @@
-"""A client that repeats requests in a thread, and records how long they take."""
+"""A client that sends requests at a fixed rate, and records how long they take."""
 
 from __future__ import annotations
 
@@ -6,26 +6,28 @@ import itertools
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Self
 
 from tests.integration.managers.process import ManagerResponse
 
-_PAUSE_S = 0.02
+_MAX_CONCURRENT_REQUESTS = 64
 
 
 class Probe(threading.Thread):
-    """Calls `send` with 0, 1, 2 and so on during a `with` block, with a short pause after each.
+    """Calls `send` with 0, 1, 2 and so on during a `with` block, once in each period.
 
-    period_s:  the least time between the starts of two calls.
+    A call does not wait for the one before it, so a slow manager gets as many as a fast one.
     """
 
     def __init__(self, send: Callable[[int], ManagerResponse], period_s: float) -> None:
         super().__init__()
-        self.failures = 0
         self._send = send
         self._period_s = period_s
         self._times_s: list[float] = []
         self._should_stop = threading.Event()
+        self.failures = 0
+        self.rate_per_s = 0.0
 
     def __enter__(self) -> Self:
         self.start()
@@ -36,16 +38,16 @@ class Probe(threading.Thread):
         self.join()
 
     def run(self) -> None:
-        """Send requests until the block ends."""
-        for number in itertools.count():
-            started_s = time.perf_counter()
-            try:
-                self.failures += self._send(number).status >= 400
-            except OSError:
-                self.failures += 1
-            self._times_s.append(time.perf_counter() - started_s)
-            if self._should_stop.wait(max(_PAUSE_S, self._period_s - self._times_s[-1])):
-                return
+        """Send requests until the block ends, and wait for their responses."""
+        started_s, calls = time.perf_counter(), []
+        with ThreadPoolExecutor(_MAX_CONCURRENT_REQUESTS) as pool:
+            for number in itertools.count():
+                calls.append(pool.submit(self._time_request, number, time.perf_counter()))
+                next_s = started_s + len(calls) * self._period_s
+                if self._should_stop.wait(next_s - time.perf_counter()):
+                    break
+            self.rate_per_s = len(calls) / (time.perf_counter() - started_s)
+        self.failures = sum(not call.result() for call in calls)
 
     @property
     def count(self) -> int:
@@ -55,3 +57,12 @@ class Probe(threading.Thread):
     def compute_quantile_ms(self, quantile: float) -> float:
         """Return a quantile of the requests' times."""
         return sorted(self._times_s)[int(self.count * quantile)] * 1e3
+
+    def _time_request(self, number: int, started_s: float) -> bool:
+        """Send a request, and record its time; return whether it succeeded."""
+        try:
+            return self._send(number).status < 400
+        except OSError:
+            return False
+        finally:
+            self._times_s.append(time.perf_counter() - started_s)

@@ -58,7 +58,8 @@ class _UnixConnection(http.client.HTTPConnection):
 class ManagerProcess:
     """One manager: its directory, its port, and its process while it runs.
 
-    `module` is run with `python -m`. `release` is the directory of an earlier release to run.
+    `module` is run with `python -m`. `release` is the directory of an earlier release to run,
+    by default on the distribution's Python.
     """
 
     directory: Path
@@ -66,6 +67,7 @@ class ManagerProcess:
     process: subprocess.Popen[bytes] | ForkedProcess | None = None
     module: str = "manager"
     release: Path | None = None
+    python: str | None = None
 
     @property
     def state(self) -> Path:
@@ -169,7 +171,7 @@ class ManagerProcess:
 
     def _command(self, flags: Sequence[str]) -> list[str]:
         return [
-            *(find_python(self.release), "-m", self.module),
+            *(self.python or find_python(self.release), "-m", self.module),
             *("--state-dir", str(self.state), "--socket", str(self.socket)),
             *("--listen", self.address, "--advertise", self.address),
             *flags,
