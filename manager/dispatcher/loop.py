@@ -172,15 +172,15 @@ def _build_status_change(
     node_id: str, reports: Sequence[StatusReport], connected_ns: int
 ) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
-        tasks, node = tx.tasks, tx.nodes.get(node_id)
+        tasks, node, schema = tx.tasks, tx.nodes.get(node_id), tx.schema
         for task_id, report in reports:
             if (task := tasks.get(task_id)) is None:
                 continue
             status = reclassify_completion(
                 task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
             )
-            status = limit_replication(limit_readiness(status, tx.schema), tx.schema)
-            status = limit_settings(limit_image(status, tx.schema), tx.schema)
+            status = limit_replication(limit_readiness(status, schema), schema)
+            status = limit_settings(limit_image(status, schema), schema)
             if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:
                 tasks.update(updated)
                 record_status(tx, task, updated)

@@ -332,7 +332,8 @@ class OrchestrateLoop:
         )
         if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
             self._queue.add(service_id)  # refresh now, so that the next real change is not delayed
-        self._enqueue(self._update_dependent_ids)
+        if self._update_dependent_ids:
+            self._enqueue(self._update_dependent_ids)
         if self._dependents:
             if _may_unblock_dependents(event.old, task):
                 self._enqueue(self._dependents.find(task.service_name))

@@ -34,6 +34,7 @@ class TaskTriggers:
         self._view = view
         self._tasks = view.tasks
         self._updating: dict[str, bool] = {}
+        self._grouped: dict[str, bool] = {}
 
     def is_relevant(self, event: StoreEvent, *, is_being_drained: bool) -> bool:
         """Return whether a task's change may require work on its service.
@@ -62,8 +63,11 @@ class TaskTriggers:
 
     def _has_group(self, task: Task) -> bool:
         """Return whether a task belongs to a replication group, where every change matters."""
-        service = self._view.services.get(task.service_id)
-        return service is not None and has_group(service)
+        is_grouped = self._grouped.get(task.service_id)
+        if is_grouped is None:
+            service = self._view.services.get(task.service_id)
+            is_grouped = self._grouped[task.service_id] = service is not None and has_group(service)
+        return is_grouped
 
     def _is_new_state_relevant(self, task: Task) -> bool:
         state = task.status.State

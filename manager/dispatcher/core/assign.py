@@ -146,9 +146,10 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
 
     A change that only records the node's own status report is not sent back.
     """
-    if not new.node_id or new.status.State < TaskState.ASSIGNED:
+    rank, assigned_rank = new.status.State.rank, TaskState.ASSIGNED.rank
+    if not new.node_id or rank < assigned_rank:
         return False
-    if action is Action.REMOVE or old is None or old.status.State < TaskState.ASSIGNED:
+    if action is Action.REMOVE or old is None or old.status.State.rank < assigned_rank:
         return True
     if old.node_id != new.node_id:
         return True
@@ -157,7 +158,7 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
         and old.networks is new.networks
         and old.endpoint is new.endpoint
         and old.reload is new.reload
-        and new.status.State <= TaskState.RUNNING
+        and rank <= TaskState.RUNNING.rank
     ):
         return False
     before, after = _to_sent_task(old), _to_sent_task(new)

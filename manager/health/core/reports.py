@@ -33,6 +33,8 @@ class LinkMtus:
 
     def put(self, node_id: str, link_mtu: int) -> bool:
         """Set a node's MTU, or remove it if `link_mtu` is 0; return whether `smallest` changed."""
+        if link_mtu == self._by_node.get(node_id, 0):
+            return False
         before = self.smallest
         if previous := self._by_node.pop(node_id, 0):
             self._counts -= Counter([previous])
@@ -62,8 +64,10 @@ class HealthReports:
 
     def put(self, node_id: str, report: HealthReport) -> None:
         """Replace a node's report."""
-        report = sanitize_report(report)
         self.silent.pop(node_id, None)
+        if report == _HEALTHY and node_id not in self.latest:  # nodes repeat their reports
+            return
+        report = sanitize_report(report)
         if report.silent_node_ids:
             self.silent[node_id] = report.silent_node_ids
         paths = tuple(path for path in report.broken_paths if path.node_id != node_id)

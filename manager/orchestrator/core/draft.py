@@ -7,7 +7,7 @@ replica, and holds its current and past tasks. During a rollout, a slot can hold
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from itertools import islice
 
@@ -79,6 +79,8 @@ class ServiceDraft:
 
     def __init__(self, view: ServiceView, now_ns: int, new_id: NewId) -> None:
         self.view = view
+        self.service = view.service
+        self.nodes = view.nodes
         self.now_ns = now_ns
         self.group = view.service.group
         self.omitted = view.omitted or _NONE_OMITTED
@@ -95,19 +97,14 @@ class ServiceDraft:
         self._template: tuple[Service, Task] | None = None
 
     @property
-    def service(self) -> Service:
-        """Return the service."""
-        return self.view.service
-
-    @property
-    def nodes(self) -> Mapping[str, Node]:
-        """Return all nodes."""
-        return self.view.nodes
-
-    @property
     def tasks(self) -> list[Task]:
         """Return the planned tasks."""
         return list(self._tasks.values())
+
+    def has_task_on(self, matches: Callable[[Node | None], bool]) -> bool:
+        """Return whether the node of any planned task matches. Each node is tested once."""
+        node_ids = {task.node_id for task in self._tasks.values()}
+        return any(map(matches, map(self.nodes.get, node_ids)))
 
     def include(self, keys: Iterable[SlotKey]) -> None:
         """Add the tasks of these slots to the draft, if they were omitted."""

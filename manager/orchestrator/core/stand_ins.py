@@ -28,7 +28,7 @@ from skep.api.types.tasks import RestartCondition, TaskState
 
 def start_stand_ins(draft: ServiceDraft) -> None:
     """Create a stand-in in each slot that has tasks only on silent nodes."""
-    if not draft.view.allows_stand_ins:
+    if not draft.view.allows_stand_ins or not draft.has_task_on(is_silent):
         return
     for slot in draft.slots().values():
         if not any(is_silent(draft.nodes.get(task.node_id)) for task in slot):

@@ -143,7 +143,8 @@ class EditableRows(Rows[T]):
 
     def _write(self, old: T | None, item: T) -> T:
         table, journal = self._table, self._journal
-        journal.check_deadline()
+        if journal.is_overdue is not None:
+            journal.check_deadline()
         if table.name is not None:
             self._check_name(table.name(item), item.id)
         meta = journal.metas[journal.now_ns if old is None else old.meta.created_ns]
@@ -261,8 +262,10 @@ class Transaction:
 
     def changes(self) -> Iterator[Difference]:
         """Yield (table, old object, new object) for each written object, in order."""
-        for (_, object_id), (draft, old) in self._journal.originals.items():
-            self._journal.check_deadline()
+        journal = self._journal
+        for (_, object_id), (draft, old) in journal.originals.items():
+            if journal.is_overdue is not None:
+                journal.check_deadline()
             new: StoredObject | None = draft.get(object_id)
             if old is not None or new is not None:
                 yield draft.table, old, new

@@ -146,6 +146,8 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
 
         An older release may have stored any value.
         """
+        if self.name not in labels:  # the common case, several times for each new task
+            return self.default_value
         try:
             return self.parse_text(labels[self.name]) if self.is_set(labels) else self.default_value
         except InvalidSpec:

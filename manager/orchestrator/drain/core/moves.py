@@ -46,7 +46,7 @@ _RECONNECT_TIMEOUT_NS: Final = MINUTE_NS
 
 def move_drained_tasks(draft: ServiceDraft) -> None:
     """Move tasks off draining nodes. In a rollout, stable and canary have separate budgets."""
-    if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
+    if not draft.has_task_on(is_moving_tasks):
         return
     draft.include(draft.omitted.starting)  # they count against the budget
     for tasks in (tasks for slots in draft.group_by_version() for tasks in slots):
