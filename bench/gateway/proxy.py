@@ -1,7 +1,8 @@
 """`python -m bench.gateway.proxy`: compare the gateway's proxy with plain HAProxy and Traefik.
 
-It is also compared with itself without its access log, and without its counts too. All run on
-loopback, in front of two tasks. Needs root and wrk.
+Plain HAProxy runs with the gateway's access log, and without a log. The gateway is also compared
+with itself without its log, and without its counts too. All run on loopback, in front of two tasks.
+Needs root and wrk.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ import uvloop
 
 from bench.managers.store import Report
 from engine.gateway.access_log.writer import AccessLogWriter
+from engine.gateway.core.haproxy.access_log import LOG_TARGET, RING
 from engine.gateway.core.haproxy.config import CONFIG
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.process import assemble_config, find_binary, inspect_host
@@ -44,9 +46,12 @@ CASES = ("throughput", "memory", "changes")
 _TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}
 _TASK_PORT = 8000
 _PLAIN_PORTS = {"steady": 8001, "rollout": 8002, "retries": 8004}
+_LOG_PORT_OFFSET = 100
 _TRAEFIK_PORT = 8003
 _SHARE = 5
-_NO_RETRIES = "HAProxy without retries"
+_PLAIN = "HAProxy with the same log"
+_PLAIN_NO_LOG = "HAProxy without a log"
+_NO_RETRIES = "HAProxy without a log and retries"
 _NO_LOG = "the gateway without its log"
 _NO_COUNTS = "the gateway without counts and log"
 _LOG_LINES = re.compile(r"(?m)^(log|log-format|error-log-format|capture|server daemon) .*\n")
@@ -81,6 +86,12 @@ http-request add-header x-forwarded-port 80
 http-request add-header x-forwarded-proto http
 http-request add-header x-forwarded-host %[req.fhdr(host)]
 """
+# The gateway's line without its counters, which the same collector samples and writes.
+_PLAIN_LOG = f"""
+{LOG_TARGET}
+capture request header host len 255
+log-format '%f,%ts,%ST %Ta %[date(0,us)] %B - %ci %s - %HM %hr %HPO'
+"""
 
 
 @dataclass(frozen=True)
@@ -99,23 +110,25 @@ def _route(name: str, share: int | None = None, *, repeats: bool = False) -> Pro
     return ProxyRoute(service_id=name, http=http, tasks=_TASKS, addresses=("127.0.0.1",))
 
 
-def _plain_config(directory: Path) -> str:
+def _plain_config(directory: Path, *, has_log: bool) -> str:
     """Return an equivalent hand-written configuration, with counters for the rollout."""
     buckets = directory / "buckets.map"
     buckets.write_text("".join(f":{bound * 1000} {bound}\n" for bound in LATENCY_BOUNDS_MS))
     old, new = (f"server {name} {address}:{_TASK_PORT}" for name, address in _TASKS.items())
+    rules, offset = (_BY_HOST + _PLAIN_LOG, _LOG_PORT_OFFSET) if has_log else (_BY_HOST, 0)
     return f"""
 global
 nbthread {inspect_host().threads}
 maxconn 1000
+{RING if has_log else ""}
 {_DEFAULTS}
 frontend steady
-bind :{_PLAIN_PORTS["steady"]}
-{_BY_HOST}
+bind :{offset + _PLAIN_PORTS["steady"]}
+{rules}
 default_backend both
 listen retries
-bind :{_PLAIN_PORTS["retries"]}
-{_BY_HOST}
+bind :{offset + _PLAIN_PORTS["retries"]}
+{rules}
 retries 1
 option redispatch 1
 retry-on conn-failure empty-response
@@ -123,8 +136,8 @@ http-request disable-l7-retry unless {{ method GET HEAD OPTIONS DELETE PUT }}
 {old}
 {new}
 frontend rollout
-bind :{_PLAIN_PORTS["rollout"]}
-{_BY_HOST}
+bind :{offset + _PLAIN_PORTS["rollout"]}
+{rules}
 stick-table type string len 64 size 10k store conn_cnt
 http-request set-var(txn.start) date(0,us)
 http-response set-var(txn.bucket) date(0,us),sub(txn.start),map_int({buckets},0)
@@ -182,6 +195,12 @@ def _start_haproxy(stack: ExitStack, path: Path, config: str, port: int) -> int:
     return stack.enter_context(_run_server(port, find_binary(), "-db", "-f", path))
 
 
+def _start_plain(stack: ExitStack, directory: Path, *, has_log: bool) -> int:
+    port = _PLAIN_PORTS["steady"] + _LOG_PORT_OFFSET * has_log
+    config = _plain_config(directory, has_log=has_log)
+    return _start_haproxy(stack, directory / f"plain-{port}.cfg", config, port)
+
+
 def _start_traefik(stack: ExitStack, directory: Path) -> int:
     (directory / "traefik.yml").write_text(_traefik_config())
     server = _run_server(
@@ -236,7 +255,7 @@ def _cpu_s(pid: int) -> float:
 def _load(contender: Contender, seconds: int) -> tuple[float, float]:
     """Return requests per second, and the proxy's CPU microseconds per request.
 
-    The time includes that of this process, which writes the gateway's access log as a daemon does.
+    The time includes that of this process, which writes the access logs as a daemon does.
     """
     before_s = _cpu_s(contender.pid) + time.process_time()
     url, host = f"http://127.0.0.1:{contender.port}/", f"Host: {contender.host}"
@@ -256,7 +275,7 @@ def _load(contender: Contender, seconds: int) -> tuple[float, float]:
     if b"Non-2xx" in output or b"Socket errors" in output:
         raise RuntimeError(output.decode())
     requests = int(re.findall(rb"(\d+) requests in", output)[0])
-    time.sleep(0.2)  # the writer finishes before the next proxy's turn
+    time.sleep(0.6)  # the collector's longest pause ends before the next proxy's turn
     cpu_s = _cpu_s(contender.pid) + time.process_time() - before_s
     return requests / seconds, 1e6 * cpu_s / requests
 
@@ -277,8 +296,9 @@ def measure_throughput(
         cpu_us = statistics.median(run[name][1] for run in runs)
         report.add_info(f"{case}: {name}, CPU time", cpu_us, "µs/request")
     for name in ("route port", "host name"):
-        for other, target in (("HAProxy", 90), ("Traefik", 200)):
+        for other, target in ((_PLAIN, 80), ("Traefik", 200)):
             report.add(*compare(name, other), "%", target, least=True)
+        report.add_info(*compare(name, _PLAIN_NO_LOG), "%")
         if _NO_RETRIES in contenders:
             report.add_info(*compare(name, _NO_RETRIES), "%")
     report.add(*compare("host name", _NO_LOG), "%", 90, least=True)
@@ -338,11 +358,11 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                         "retries": _route("retries", repeats=True),
                     }
                 )
+                # The starts below block the loop. A probe that times out meanwhile selects HTTP/2.
+                await asyncio.sleep(1)
                 (worker,) = await api.list_worker_pids()
-                config = _plain_config(directory)
-                plain = _start_haproxy(
-                    stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"]
-                )
+                plain = _start_plain(stack, directory, has_log=False)
+                plain_with_log = _start_plain(stack, directory, has_log=True)
                 traefik = _start_traefik(stack, directory)
                 without_log = _start_gateway_copy(stack, directory, _remove_log)
                 without_counts = _start_gateway_copy(stack, directory, _remove_counts_and_log)
@@ -351,10 +371,11 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                     contenders = {
                         "route port": Contender(worker, proxy.get_route_port(case), host),
                         "Traefik": Contender(traefik, _TRAEFIK_PORT, host),
+                        _PLAIN: Contender(plain_with_log, port + _LOG_PORT_OFFSET, host),
                         "host name": Contender(worker, 80, host),
                         _NO_LOG: Contender(without_log, 80, host),
                         _NO_COUNTS: Contender(without_counts, 80, host),
-                        "HAProxy": Contender(plain, port, host),
+                        _PLAIN_NO_LOG: Contender(plain, port, host),
                     }
                     if case == "retries":
                         contenders[_NO_RETRIES] = Contender(

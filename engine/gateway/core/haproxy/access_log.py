@@ -40,10 +40,11 @@ timeout connect 1s
 timeout server 24d
 server daemon {COLLECTOR_ADDRESS[0]}:{COLLECTOR_ADDRESS[1]}
 """
+LOG_TARGET: Final = f"log ring@access len {_MAX_LINE_BYTES} local0"
 
 # Without the number of bytes, a line would be written at the head of the response.
 FRONTEND_SETTINGS: Final = rf"""
-log ring@access len {_MAX_LINE_BYTES} local0
+{LOG_TARGET}
 capture request header host len 255
 log-format '%[{REQUEST_KEY}],%ts,%ST %Ta %[date(0,us)] %B {COUNT_END}/%[var(txn.stream)] \
     %[var(sess.client)] %s %[var(txn.reason)] %HM %hr %HPO'
