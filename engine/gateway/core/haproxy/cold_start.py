@@ -23,7 +23,7 @@ local function has_left(request)
 end
 
 core.register_action("wait_for_task", {{"http-req"}}, function(txn)
-    local http, grpc, serial = txn:get_var("txn.plan"):match("~(.-)~(.-)~.-~wait~(%d+)~")
+    local http, grpc, serial = txn:get_var("txn.plan"):match("~(.-)~.-~.-~(.-)~wait~(%d+)~")
     txn:set_var("txn.waited", serial)
     -- A number or a boolean, as tune.lua.bool-sample-conversion says from HAProxy 3.1 on.
     local stopping = txn.f:stopping()

@@ -19,8 +19,7 @@ options  DIGEST/NUMBER       a part of a service's options (see `options/encodin
 
 Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
 is never reused. A plan is a string that encodes everything the rules need to route a request, so
-one lookup is enough and updates are atomic. It consists of the `PlanField` fields followed by a
-`SplitMode`, separated by `|`.
+one lookup is enough and updates are atomic. Its fields (`PlanField`) are separated by `|`.
 """
 
 from __future__ import annotations
@@ -40,7 +39,11 @@ from engine.gateway.core.haproxy.backends import (
 )
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.counts import NO_PERIOD
-from engine.gateway.core.haproxy.options.encoding import OPTIONS, build_option_entries, mark_plan
+from engine.gateway.core.haproxy.options.encoding import (
+    OPTIONS,
+    build_option_entries,
+    encode_plan_field,
+)
 from engine.gateway.core.haproxy.paths import encode_route_path
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
@@ -75,15 +78,16 @@ class EntryKey(NamedTuple):
 
 
 class PlanField(IntEnum):
-    """The positions of the fields in a plan. In `SplitMode.STEADY`, STABLE is the last field.
+    """The positions of the fields in a plan, which omits those that its mode does not need.
 
-    Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
-    CANARY and MATCHED are destinations: the HTTP backend, the gRPC backend, and the stick table key
-    that counts the request, delimited by `~`. Four optional parts follow. If requests wait for a
-    cold start, the first two are `wait` and the route's serial number. If the destination has more
-    than one task, the third is the backend for retryable requests. If users stay on their task, the
-    fourth is `COOKIE.SERIAL`. MATCHED is the canary destination for requests that match a header or
-    cookie.
+    HAProxy scans a plan for each field, so the most used ones are near its ends. Every plan ends
+    with PAGE, the options (see `options/encoding.py`) and the `SplitMode`.
+
+    STABLE, CANARY and MATCHED are destinations: `~HTTP~RETRYABLE~KEY~GRPC~WAIT~SERIAL~STICKY~`.
+    KEY counts the request in a stick table. HTTP and GRPC are backends, and so is RETRYABLE if the
+    destination has more than one task. If requests wait for a cold start, WAIT is `wait` and SERIAL
+    is the route's serial number. If users stay on their task, STICKY is `COOKIE.SERIAL`. MATCHED is
+    the canary destination for requests that match a header or cookie.
     """
 
     TRUST = 1
@@ -96,17 +100,17 @@ class PlanField(IntEnum):
     """1 if the route is limited to a path prefix."""
     STABLE = 5
     CANARY = 6
-    PAGE = 7
-    """The page cookie without its side; `-` if assets are shared like other requests."""
-    MATCHED = 8
-    SALT = 9
+    MATCHED = 7
+    SALT = 8
     """Mixed into the hash of a sticky session, so that each rollout selects different users."""
-    STICKY = 10
+    STICKY = 9
     """The header or cookie that identifies a sticky session; `-` if there is none."""
-    SETS_COOKIE = 11
+    SETS_COOKIE = 10
     """1 if the gateway sets the sticky cookie itself."""
-    MATCHES = 12
+    MATCHES = 11
     """The start of the header and cookie matches, which take two fields each: name and value."""
+    PAGE = -3
+    """The page cookie without its side; empty if assets are shared like other requests."""
 
 
 class SplitMode(StrEnum):
@@ -135,12 +139,12 @@ def build_entries(slot: RouteSlot) -> dict[EntryKey, str]:
     entries |= _build_task_entries(slot, route) | _build_listener_entries(slot, route)
     if http.allows_plain_http:
         entries[EntryKey(ROUTES, f"{get_side_backends(slot, Side.STABLE)[0]}/plain")] = "1"
-    entries[EntryKey(ROUTES, serial)] = mark_plan(_encode_plan(slot, route, None), route, None)
+    entries[EntryKey(ROUTES, serial)] = _encode_plan(slot, route, None)
     for address in route.addresses:
         entries[EntryKey(ROUTES, f"{ip_address(address)}:{slot.port}")] = serial
     for rule in http.hosts:
         key = EntryKey(HOSTS, f"{rule.name}{encode_route_path(rule.path)}/")
-        entries[key] = mark_plan(_encode_plan(slot, route, rule), route, rule)
+        entries[key] = _encode_plan(slot, route, rule)
         if rule.path:
             entries[EntryKey(ROUTES, f"host/{rule.name}")] = "1"
         if http.acme_thumbprint:
@@ -209,16 +213,20 @@ def _list_https_names(slot: RouteSlot, route: ProxyRoute) -> list[str]:
 
 def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> str:
     """Encode the plan for a host rule, or for the route's own port if `rule` is None."""
+
+    def join(fields: list[object], mode: SplitMode, page: str = "") -> str:
+        return _join_fields([*fields, page, encode_plan_field(route, rule), mode])
+
     trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
     if route.has_internal_clients and rule is None:
         trust = "everybody"
     has_prefix = int(rule is not None and bool(rule.path))
     if (split := route.http.split) is None and route.http.is_counted:
         stable = _encode_destination(slot, Side.STABLE, f"{route.service_id}/{NO_PERIOD}/stable")
-        return _join_fields([trust, 0, slot.serial, has_prefix, stable, stable, SplitMode.WEIGHTED])
+        return join([trust, 0, slot.serial, has_prefix, stable, stable], SplitMode.WEIGHTED)
     if split is None:
         stable = _encode_destination(slot, Side.STABLE, route.service_id)
-        return _join_fields([trust, 0, 0, has_prefix, stable, SplitMode.STEADY])
+        return join([trust, 0, 0, has_prefix, stable], SplitMode.STEADY)
     key = f"{route.service_id}/{split.period}"
     stable = _encode_destination(slot, Side.STABLE, f"{key}/stable")
     canary = _encode_destination(slot, Side.CANARY, f"{key}/canary")
@@ -226,17 +234,15 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     has_canaries = bool(list_side_tasks(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
         # No route uses counter 0, so preview requests do not skew the route's canary weight.
-        return _join_fields(
-            [trust, SAMPLE_RANGE, 0, has_prefix, stable, matched, SplitMode.WEIGHTED]
-        )
+        return join([trust, SAMPLE_RANGE, 0, has_prefix, stable, matched], SplitMode.WEIGHTED)
     threshold = _compute_canary_threshold(route, split) if has_canaries else 0
-    page = "-"
+    page = ""
     if split.keeps_assets and 0 < threshold < SAMPLE_RANGE:
         page = f"{_name_cookie(PAGE_COOKIE, route)}={_hash_id(split.salt)}"
-    fields = [trust, threshold, slot.serial, has_prefix, stable, canary, page]
+    fields = [trust, threshold, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
-        return _join_fields([*fields, SplitMode.WEIGHTED])
+        return join(fields, SplitMode.WEIGHTED, page)
     fields += [
         matched,
         int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4]),
@@ -246,7 +252,7 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     for match in matches:
         fields += [_encode_field_name(match), _encode_field_value(match)]
     fields += ["-", "-"] * (MAX_MATCHES - len(matches))
-    return _join_fields([*fields, SplitMode.MATCHING])
+    return join(fields, SplitMode.MATCHING, page)
 
 
 def _join_fields(fields: list[object]) -> str:
@@ -261,7 +267,8 @@ def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     sticky = ""
     if slot.route is not None and slot.route.http.is_sticky:
         sticky = f"{_name_cookie(TASK_COOKIE, slot.route)}.{slot.serial}"
-    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, retryable, sticky, ""))
+    http, grpc = get_side_backends(slot, side)
+    return "~".join(("", http, retryable, key, grpc, *wait_fields, sticky, ""))
 
 
 def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:

@@ -41,7 +41,7 @@ http-request set-header x-forwarded-{name} '%[var(txn.forwarded),regsub("{patter
 
 def render_direct_client_rules(scheme: str) -> str:
     """Return the rules that add all headers to a request that is not proxied."""
-    host = "req.fhdr(host)"
+    host = "req.fhdr(host,1)"  # HAProxy keeps only one, but without a number it looks for more
     headers = {
         "x-forwarded-for": "%[var(sess.client)]",
         "x-real-ip": "%[var(sess.client)]",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.entries import PAGE_COOKIE, SAMPLE_RANGE, PlanField
+from engine.gateway.core.haproxy.entries import SAMPLE_RANGE, PlanField
 
 # Browsers send `Sec-Fetch-Dest` only over HTTPS, and accept any type for a script.
 _ASSET_DESTINATIONS: Final = "script style worker sharedworker font image frame iframe"
@@ -32,15 +32,15 @@ acl is_asset req.fhdr(sec-fetch-dest) -m str {_ASSET_DESTINATIONS}
 acl is_asset req.fhdr(sec-purpose) -m found
 acl has_source req.fhdr(referer) -m found
 acl has_source req.fhdr(sec-fetch-dest) -m found
-acl has_page var(txn.page) -m beg {PAGE_COOKIE}
-http-request set-var(txn.page) var(txn.plan),field({PlanField.PAGE},|)
+acl has_page var(txn.page) -m found
+http-request set-var(txn.page,ifnotempty) var(txn.plan),field({PlanField.PAGE},|)
 http-request set-var(txn.follows,ifnotempty) \
     'var(txn.page),concat(;,txn.cookies),regsub("{_FIND_SIDE}","\2")' \
     if has_page {{ req.fhdr(cookie),set-var(txn.cookies) -m found }} is_asset
 http-request set-var(txn.limit) int(0) if {{ var(txn.follows) -m str stable }}
 http-request set-var(txn.limit) int({SAMPLE_RANGE}) if {{ var(txn.follows) -m str canary }}
 http-request unset-var(txn.page) \
-    if !has_page || is_asset || has_source !{{ req.fhdr(accept) -m sub text/html }}
+    if has_page has_source !{{ req.fhdr(accept) -m sub text/html }} || has_page is_asset
 # A browser may also show a response without a type as a page.
 http-after-response add-header set-cookie \
     '%[var(txn.page)]-%[be_name,field(2,.)]; Path=/; HttpOnly; SameSite=Lax' \

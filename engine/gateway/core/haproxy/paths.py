@@ -37,5 +37,5 @@ def render_path_rules() -> str:
     return rf"""
 http-request set-var(txn.path) path
 http-request set-var(txn.path) 'path,{",".join(converters)}' \
-    if {{ var(txn.path) -m reg '[^A-Za-z0-9._~/-]|/\.?/' }}
+    if !is_ordinary {{ var(txn.path) -m reg '[^A-Za-z0-9._~/-]|/\.?/' }}
 """

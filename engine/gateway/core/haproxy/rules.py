@@ -36,6 +36,7 @@ from engine.gateway.core.haproxy.listeners import (
 )
 from engine.gateway.core.haproxy.options.action import DISCARD_RULE
 from engine.gateway.core.haproxy.options.action import RULES as OPTION_RULES
+from engine.gateway.core.haproxy.ordinary import RULE as ORDINARY_RULE
 from engine.gateway.core.haproxy.pages import render_page_rules
 from engine.gateway.core.haproxy.paths import render_path_rules
 from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_task_side_rule
@@ -56,8 +57,8 @@ _FIND_FIELD: Final = (
 _DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
 _PLAIN_TEXT: Final = "content-type text/plain"
 _RETURN_NOT_FOUND: Final = f'return status 404 {_PLAIN_TEXT} string "unknown host or path"'
-# The last part of the destination is empty. Comparing a plan's end is cheaper than finding a field.
-_IS_STEADY_AND_NOT_STICKY: Final = f"{{ var(txn.plan) -m end ~~|{SplitMode.STEADY} }}"
+# STICKY and the later fields are empty. Comparing a plan's end is cheaper than finding a field.
+_IS_STEADY_AND_NOT_STICKY: Final = f"{{ var(txn.plan) -m end ~~|||{SplitMode.STEADY} }}"
 _MAX_RETRYABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
 """Limits each service's cold-start queue, so that a failed start cannot exhaust the connections."""
@@ -81,7 +82,7 @@ def render_host_rules(scheme: str) -> str:
     return rf"""
 {render_balancer_rule()}
 {_render_session_rules()}
-http-request set-var(txn.host) req.fhdr(host),lower,field(1,:/*),rtrim(.)
+http-request set-var(txn.host) req.fhdr(host,1),lower,field(1,:/*),rtrim(.)
 {render_path_rules()}
 http-request set-var(txn.plan) var(txn.host),{FIND_PLAN}
 http-request set-var(txn.plan) \
@@ -89,8 +90,8 @@ http-request set-var(txn.plan) \
     unless {_is_set("txn.plan")}
 {render_unknown_host_rules()}
 http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
-    if {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }} {{ path_reg -- '{_DOT_SEGMENT}' }} \
-    {name_reason("dot-segment")}
+    if !is_ordinary {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }} \
+    {{ path_reg -- '{_DOT_SEGMENT}' }} {name_reason("dot-segment")}
 {_render_header_trust_rules()}
 {_render_acme_and_redirect_rules() if scheme == "http" else ""}
 {_render_backend_rules(scheme, _RETURN_NOT_FOUND, "unknown-host")}
@@ -104,6 +105,7 @@ tcp-request session set-var-fmt(sess.address) %[src,hex,length]/%[src,hex]
 tcp-request session set-var-fmt(sess.forwarded) 'for=%[src]'
 tcp-request session set-var-fmt(sess.forwarded) 'for="[%[src]]"' \
     if {{ var(sess.client) -m sub : }}
+{ORDINARY_RULE}
 {render_syntax_rules()}
 # After a reload, the old worker takes one more request on each idle connection, since closing it
 # could fail a request that is on its way. Its routes are out of date, so the new worker serves it.
@@ -116,7 +118,7 @@ def _render_acme_and_redirect_rules() -> str:
     thumbprint = f"str(acme/),concat(,txn.host),map({ROUTES})"
     return rf"""
 http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
-    if {{ path_beg /.well-known/ }} \
+    if !is_ordinary {{ path_beg /.well-known/ }} \
     {{ path_reg '^/\.well-known/acme-challenge/[A-Za-z0-9_-]{{1,200}}$' }} \
     {{ {thumbprint} -m found }} {name_reason("acme-challenge")}
 acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
@@ -137,7 +139,7 @@ def _render_header_trust_rules() -> str:
 acl is_trusted var(txn.plan) -m beg everybody
 acl is_trusted {trust},concat(/,sess.address),map_beg({PROXIES}) -m found
 http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' -m reg \
-    if {{ var(txn.plan) -m beg nobody }} || !is_trusted
+    unless is_ordinary || !{{ var(txn.plan) -m beg nobody }} is_trusted
 {render_proxy_detection_rules()}
 """
 
@@ -148,7 +150,7 @@ def _render_backend_rules(scheme: str, reject_action: str, reason: str) -> str:
 {OPTION_RULES}
 {render_direct_client_rules(scheme)}
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
-http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
+http-request del-header upgrade if !is_ordinary {{ req.hdr(upgrade) -i h2c }}
 {counting.render_request_rules(_has_mode(SplitMode.STEADY))}
 http-request allow if {_IS_STEADY_AND_NOT_STICKY} !{IS_PROXIED}
 {render_proxied_client_rules(scheme)}
@@ -171,29 +173,30 @@ http-response track-sc0 srv_name table streams if {{ status 101 }} \
 use_backend none if {{ var(txn.waited) -m found }} \
     !{{ var(txn.waited),map({ROUTES}) -m found }}
 use_backend successor unless {_is_set("txn.plan")}
-use_backend %[var(txn.plan),field(3,~)] \
+use_backend %[var(txn.plan),field(5,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
 {_render_retryable_rules()}
-use_backend %[var(txn.plan),field(2,~)]
 """
 
 
 def _render_retryable_rules() -> str:
-    """Return the rules that select the backend for retryable requests, if the plan has one.
+    """Return the rules that select the HTTP backend, or the plan's backend for retryable requests.
 
     A request is retryable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
     buffer. WebSockets and event streams are excluded, so that they survive a short outage.
     """
-    conditions = "{ var(txn.plan),field(7,~),set-var(txn.backend),nbsrv gt 0 } !is_streamed"
     return rf"""
 acl is_streamed req.hdr_val(content-length) gt {_MAX_RETRYABLE_BODY_BYTES}
-acl is_streamed req.fhdr(transfer-encoding) -m found
-acl is_streamed req.fhdr(expect) -m found
-acl is_streamed req.fhdr(upgrade) -m found
 acl is_streamed req.fhdr(accept) -m beg -i text/event-stream
+acl has_stream_header req.fhdr(transfer-encoding) -m found
+acl has_stream_header req.fhdr(expect) -m found
+acl has_stream_header req.fhdr(upgrade) -m found
 # Over HTTP/2, a body of unknown length has no header at all.
-use_backend %[var(txn.backend)] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
-    || {{ method PUT }} {{ req.fhdr(content-length) -m found }} {conditions}
+use_backend %[var(txn.plan),field(2,~)] if !{{ var(txn.plan),field(3,~),nbsrv gt 0 }} \
+    || !{{ method GET HEAD OPTIONS DELETE }} !{{ method PUT }} \
+    || {{ method PUT }} !{{ req.fhdr(content-length) -m found }} \
+    || is_streamed || !is_ordinary has_stream_header
+use_backend %[var(txn.plan),field(3,~)]
 """
 
 
@@ -275,7 +278,7 @@ http-request track-sc1 {counting.REQUEST_KEY},set-var(txn.key) table requests if
 def _render_wait_rule() -> str:
     """Return the rule that holds a request during a cold start, until its backend has a task."""
     return (
-        "http-request lua.wait_for_task if { var(txn.plan),field(5,~) -m str wait } "
+        "http-request lua.wait_for_task if { var(txn.plan) -m reg ~wait~[0-9] } "
         f"{{ var(txn.plan),field(2,~),nbsrv eq 0 }} {{ sc1_conn_cur le {MAX_WAITING_REQUESTS} }}"
     )
 

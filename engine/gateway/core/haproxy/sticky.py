@@ -12,7 +12,7 @@ from typing import Final
 from engine.gateway.core.haproxy.entries import ROUTES, SAMPLE_RANGE, TASK_COOKIE, TOKEN_BYTES
 
 _STICKY: Final = "var(txn.plan),field(8,~)"
-_IS_STICKY: Final = f"{{ {_STICKY} -m beg {TASK_COOKIE} }}"
+_IS_STICKY: Final = f"{{ var(txn.plan) -m reg ~{TASK_COOKIE} }}"  # faster than finding the field
 # HAProxy cannot fetch a cookie whose name is in a variable, so the name precedes the headers.
 _FIND_TOKEN: Final = rf"(?s)^([^.]++)\.([0-9]++)(?:.*?[ ;]\1=([0-9A-F]{{{2 * TOKEN_BYTES}}}))?.*"
 

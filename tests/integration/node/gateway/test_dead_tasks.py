@@ -12,8 +12,14 @@ from structlog.testing import capture_logs
 
 from engine.gateway.core.haproxy import dead_peers
 from engine.gateway.haproxy.dead_connections import watch_without_daemon
+from skep.api.types.networking.gateway import HostRule
 from skep.process.tasks import cancel
-from tests.integration.node.gateway.harness import GatewayHarness, new_client, steady_load
+from tests.integration.node.gateway.harness import (
+    GatewayHarness,
+    new_client,
+    raw_request,
+    steady_load,
+)
 from tests.support.waiting import until
 
 
@@ -150,3 +156,18 @@ async def test_request_that_crashes_its_tasks_reaches_at_most_two(
 
     tasks = [task for task, _, path in harness.received if path == "/drop"]
     assert (len(tasks), len(set(tasks))) == (count, count)
+
+
+async def test_request_that_may_become_a_stream_is_not_repeated(harness: GatewayHarness) -> None:
+    await harness.serve("a", "b", repeats_requests=True, hosts=(HostRule(name="shop.test"),))
+    cases = (
+        ("Accept: text/event-stream",),
+        ("Expect: nothing",),
+        ("Upgrade: chat", "Connection: upgrade"),
+        ("Transfer-Encoding: chunked", "", "0"),
+    )
+
+    for lines in cases:
+        harness.received.clear()
+        assert (await raw_request("shop.test", "/drop", *lines))[0] == 502
+        assert [path for _, _, path in harness.received].count("/drop") == 1, lines

@@ -45,6 +45,16 @@ async def test_forwarding_headers_of_an_untrusted_client_are_replaced(
     }
 
 
+async def test_each_forged_header_is_dropped_also_if_it_comes_alone(
+    harness: GatewayHarness,
+) -> None:
+    await harness.serve("a")
+    expected = await harness.get("/headers")
+
+    for name in (*FORGED, "X_Real_IP", "X-Forwarded-User"):
+        assert await harness.get("/headers", **{name: "forged"}) == expected
+
+
 async def test_forwarding_headers_of_containers_and_trusted_proxies_are_extended(
     harness: GatewayHarness,
 ) -> None:

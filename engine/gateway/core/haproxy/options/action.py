@@ -14,7 +14,7 @@ from engine.gateway.core.haproxy.options.encoding import MARKER, OPTIONS
 
 FILE: Final = "options.lua"
 RULES: Final = f"""
-http-request lua.apply_options if {{ var(txn.plan) -m sub {MARKER} }}
+http-request lua.apply_options if {{ var(txn.plan),field(-2,|) -m beg {MARKER} }}
 http-response lua.edit_response if {{ var(txn.edits_response) -m found }}
 """
 """They must run after the plan and the trust in forwarding headers are settled."""
@@ -66,7 +66,7 @@ local function get_options(digest)
 end
 
 local function start_request(plan)
-    local digest, prefix, redirect = plan:match("{MARKER}(%x+):(%x*):(%x*)|")
+    local digest, prefix, redirect = plan:match("|{MARKER}(%x+):(%x*):(%x*)|")
     return {{
         plan = plan, options = get_options(digest), prefix = from_hex(prefix),
         redirect = from_hex(redirect), wait_count = 0,

@@ -19,8 +19,8 @@ from skep.api.types.networking.gateway import HostRule
 from skep.api.types.networking.http_options import NO_OPTIONS, HttpOptions
 
 OPTIONS: Final = "options.map"
-MARKER: Final = "|options:"
-"""Starts a plan's last field before its mode: `options:DIGEST:PREFIX:REDIRECT`."""
+MARKER: Final = "options:"
+"""Starts a plan's field for the options: `options:DIGEST:PREFIX:REDIRECT`."""
 
 _PART_LENGTH: Final = 8000
 _Record: TypeAlias = tuple[str, *tuple[str | int | bytes, ...]]
@@ -37,15 +37,14 @@ def build_option_entries(route: ProxyRoute) -> dict[str, str]:
     }
 
 
-def mark_plan(plan: str, route: ProxyRoute, rule: HostRule | None) -> str:
-    """Add the options to the plan for a host rule, or for the route's port if `rule` is None."""
+def encode_plan_field(route: ProxyRoute, rule: HostRule | None) -> str:
+    """Return the options in the plan of a host rule, or of the route's port if `rule` is None."""
     if not _has_options(route, rule):
-        return plan
+        return ""
     digest, _ = _encode(route.service_id, route.http.options, route.http.trusted_proxies)
     prefix = rule.path if rule and route.http.options.strips_prefix else ""
     redirect = rule.redirect_to if rule else ""
-    fields, _, mode = plan.rpartition("|")
-    return f"{fields}{MARKER}{digest}:{_to_hex(prefix)}:{_to_hex(redirect)}|{mode}"
+    return f"{MARKER}{digest}:{_to_hex(prefix)}:{_to_hex(redirect)}"
 
 
 def _has_options(route: ProxyRoute, rule: HostRule | None) -> bool:

@@ -59,7 +59,7 @@ def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
         "add server 0.stable/new",
         "enable server 0.stable/new",
         "disable server 0.stable/old",
-        "set map routes.map 1 nobody|0|0|0|~0.stable~0.stable~s0~~~~~|steady",
+        "set map routes.map 1 nobody|0|0|0|~0.stable~~s0~0.stable~~~~|||steady",
         "del server requests/none",
         "disable server 0.canary/new",
     ]
