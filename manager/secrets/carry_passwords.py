@@ -142,7 +142,13 @@ class _Carrier:
                 problem = f"service {spec.Name} {verb} the password of {database.spec.Name}"
                 if is_enforced and self._undo(search, database, spec, copy, account):
                     continue
-                if not is_enforced or (self.is_rollback and not copy.is_certain):
+                if not is_enforced:
+                    self.warnings.append(
+                        f"{problem} in {copy.title}, which does not change, and the old password "
+                        f"stops working. After `skep compatibility set {CARRIED_PASSWORDS.level}`, "
+                        "a rotation changes such a copy too, or is refused"
+                    )
+                elif self.is_rollback and not copy.is_certain:
                     self.warnings.append(f"{problem} in {copy.title}, which does not change")
                 elif obstacle := self._change(search, database, spec, copy, account):
                     problems[f"{problem} in {copy.title}, {obstacle}"] = None

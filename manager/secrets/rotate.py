@@ -18,7 +18,6 @@ from manager.secrets.core.expiry import has_expiry_date, inherit_labels
 from manager.secrets.core.revocations import (
     reject_revoked_data,
 )
-from manager.secrets.core.usage import is_active
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.kinds import SECRET, SecretOrConfigKind
@@ -35,6 +34,7 @@ from manager.state.queries.secret_versions import (
     get_original_name,
     list_older_versions,
 )
+from manager.state.queries.task_state import is_active
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.access.rights import Rights

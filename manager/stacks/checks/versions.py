@@ -18,6 +18,7 @@ from manager.state.queries.databases import find_reported_image
 from manager.state.queries.images import get_image
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
+from skep.api.behavior_changes.v0_6 import MAJOR_VERSIONS
 from skep.api.databases import get_program_image, is_within
 from skep.api.errors import Conflict
 from skep.api.labels.backups import list_backup_labels
@@ -80,7 +81,7 @@ def check_versions(comparison: Comparison) -> Iterator[Remark]:
             hazard = build_data_hazard(change.name, problem, remedy)
             yield refusal if rules.upgrades_databases else hazard
             continue
-        hazard = _build_hazard(change, _explain_manual_upgrade(comparison, change))
+        hazard = _build_hazard(comparison, change)
         yield hazard.as_gated(rules.upgrades_databases, *change.old_version.numbers[:1], "major")
         if _is_automatic(comparison, change) and (refusal_text := _refuse(comparison, change)):
             yield Remark.error(f"service {change.name}", refusal_text)
@@ -151,13 +152,19 @@ def _keeps_files(comparison: Comparison, change: VersionChange) -> bool:
     return compare_databases(comparison.tx, change.old_spec, change.new_spec) is not None
 
 
-def _build_hazard(change: VersionChange, obstacle: str) -> Remark:
+def _build_hazard(comparison: Comparison, change: VersionChange) -> Remark:
     recipe = change.new.recipe
     if not recipe.private_server:
         return build_data_hazard(change.name, change.describe(), recipe.upgrade_advice)
-    if obstacle:
+    if obstacle := _explain_manual_upgrade(change):
         message = f"{change.describe()}, and the deploy cannot convert its files, since {obstacle}"
         return build_data_hazard(change.name, message, f"{recipe.upgrade_advice}; {_GUIDE}")
+    if not comparison.rules.upgrades_databases:
+        return build_data_hazard(
+            change.name,
+            f"{change.describe()}, and the stack's defaults leave its files unconverted",
+            f"deploy with `--defaults {MAJOR_VERSIONS.level}`, which converts them; {_GUIDE}",
+        )
     return build_data_hazard(
         change.name,
         f"{change.describe()}: after a rehearsal, it stops while its dump is loaded into a new "
@@ -168,13 +175,12 @@ def _build_hazard(change: VersionChange, obstacle: str) -> Remark:
 
 def _is_automatic(comparison: Comparison, change: VersionChange) -> bool:
     can_load = change.new.recipe.private_server and not change.is_downgrade
-    return bool(can_load) and not _explain_manual_upgrade(comparison, change)
+    is_enabled = comparison.rules.upgrades_databases
+    return is_enabled and bool(can_load) and not _explain_manual_upgrade(change)
 
 
-def _explain_manual_upgrade(comparison: Comparison, change: VersionChange) -> str:
+def _explain_manual_upgrade(change: VersionChange) -> str:
     """Return why a dump of the old server cannot stand for its files; "" if it can."""
-    if not comparison.rules.upgrades_databases:
-        return f"the stack has older defaults than `{comparison.rules.defaults_flag}`"
     for spec in (change.old_spec, change.new_spec):
         labels = list_backup_labels(spec)
         if any(BACKUP_STOP.read(one) or BACKUP_DUMP.is_set(one) for one in labels):

@@ -191,6 +191,7 @@ def test_upgrade_builds_the_package_in_the_clone(version):
         fleet.run(f"skep cluster verify {backup} --key-file {backup.with_suffix('.key')}")
         again = fleet.run(example("upgrade.md", "cluster"))
         assert (list_installed_nodes(again), again.splitlines()[-1]) == ([], DONE)
+        assert ("switch them on" in output, "switch them on" in again) == (True, False)
 
 
 def test_upgrade_with_the_clients_wheel_takes_the_package_from_the_release():

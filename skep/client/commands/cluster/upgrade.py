@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+from skep.api.compatibility import get_newest_level
 from skep.api.errors import SkepError, Unavailable
 from skep.api.labels.table.cluster import SSH_DESTINATION
 from skep.api.types.nodes import Node
@@ -23,7 +24,7 @@ from skep.client.machines.packages.finder import PackageFinder, add_package_flag
 from skep.client.machines.plan import add_plan_flags, confirm_plan, print_plan
 from skep.client.machines.upgrade import peer_port
 from skep.client.machines.upgrade.core.claim import ClaimLost
-from skep.client.machines.upgrade.core.cluster import get_name
+from skep.client.machines.upgrade.core.cluster import get_name, get_version
 from skep.client.machines.upgrade.core.order import sort_nodes
 from skep.client.machines.upgrade.core.survey import merge_reports
 from skep.client.machines.upgrade.node import download_dependencies
@@ -93,8 +94,19 @@ def _upgrade(args: argparse.Namespace) -> ExitCode:
                     return ExitCode.HALTED
     skipped = [get_name(node) for node in fleet.cluster.nodes if node.ID in fleet.skipped_ids]
     exceptions = f", except for {', '.join(skipped)}" if skipped else ""
+    if not skipped and _has_new_level(plan):
+        print_error(
+            "The cluster and its stacks keep their earlier behaviour, without the new safeguards. "
+            "`skep compatibility show` says how to switch them on."
+        )
     print_lines([f"All nodes run Skep {plan.version}{exceptions}."])
     return ExitCode.OK
+
+
+def _has_new_level(plan: Plan) -> bool:
+    """Return whether a node has come from a release with an older compatibility level."""
+    levels = (get_newest_level(get_version(node)) for node in plan.fleet.cluster.nodes)
+    return any(level.is_below(get_newest_level(plan.version)) for level in levels)
 
 
 def _parse_request(args: argparse.Namespace, api: ApiClient) -> Request:

@@ -178,7 +178,11 @@ def _print_and_wait(
     api: ApiClient, args: argparse.Namespace, kind: str, result: RotateResponse, outcome: str
 ) -> int:
     """Print the services that receive the new version, and wait for their updates."""
-    lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
+    receivers = f"; it goes to {', '.join(result.Services) or 'no service'}"
+    # The services of an earlier command may still be getting an unchanged secret.
+    lines = [
+        f"{args.name} {outcome}{receivers if result.Services or not result.Unchanged else ''}."
+    ]
     lines += [f"{name} has the password, and changes too." for name in result.ChangedSecrets or ()]
     lines += _describe_jobs(result)
     print_object(args, result, result.Services if args.quiet else lines)

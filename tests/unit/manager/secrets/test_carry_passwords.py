@@ -253,6 +253,7 @@ def test_older_level_only_names_the_client(shop):
     [warning] = rotate(shop, NEW).Warnings
 
     assert ("shop_web has the password of shop_db" in warning, read(shop)) == (True, OLD_URL)
+    assert "`skep compatibility set 0.6.0`" in warning
 
 
 def share_env_file(content):

@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import Mount
 from skep.api.types.deploys.stacks import DeployPhase, StackDefaults
 from skep.api.types.distribution.image_settings import ImageSettings
@@ -164,3 +165,13 @@ def test_older_defaults_only_name_the_change(world):
 
     assert (result.Errors, list_blocking(result)) == ([], [])
     assert "from PostgreSQL 17 to 16" in result.Hazards[0].Message
+
+
+@pytest.mark.parametrize("level", [CompatibilityLevel.V0_5, CompatibilityLevel.V0_6])
+def test_upgrade_with_older_defaults_names_the_flag_that_converts_the_files(world, level):
+    world.set_level(level)
+
+    result = plan(world, single(17), single(18), Defaults=StackDefaults.V0_5)
+
+    [hazard] = (hazard for hazard in result.Hazards if "major version" in hazard.Message)
+    assert "deploy with `--defaults 0.6.0`, which converts them" in hazard.Remedy
