@@ -151,6 +151,26 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
     return servers
 
 
+def choose_substitutes(slot: RouteSlot) -> dict[str, str]:
+    """Return, for each of a slot's backends, the backend that has the tasks for its requests now.
+
+    A request keeps its backend while it waits, as for its body, and a rollout may move on
+    meanwhile. A canary stands in only if it has a share.
+    """
+    if (route := slot.route) is None:
+        return {}
+    substitutes, split = {}, route.http.split
+    for backend in list_slot_backends(slot.number):
+        side = Side.CANARY if Side.CANARY in backend.split(".") else Side.STABLE
+        if not list_side_tasks(route, side):
+            side = Side.CANARY if side is Side.STABLE and split and split.share else Side.STABLE
+        http_backend, grpc_backend = get_side_backends(slot, side)
+        retryable_backend = is_retryable_backend(backend) and get_retryable_backend(slot, side)
+        is_grpc = backend.endswith("grpc")
+        substitutes[backend] = grpc_backend if is_grpc else retryable_backend or http_backend
+    return substitutes
+
+
 def _build_server(
     route: ProxyRoute, task_id: str, protocol: str, options: str = _SERVER_OPTIONS
 ) -> dict[str, str]:

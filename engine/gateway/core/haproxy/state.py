@@ -13,6 +13,7 @@ from typing import Final
 
 from engine.gateway.core.haproxy.backends import (
     build_servers,
+    choose_substitutes,
     list_slot_backends,
     parse_slot_number,
     parse_task_id,
@@ -32,6 +33,7 @@ SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state
 # does not exist.
 BARRIER: Final = "del server requests/none"
 _MAINTENANCE_FLAG: Final = 0x01
+_SUBSTITUTE_S: Final = 120.0  # far longer than a small body or a login takes
 
 
 @dataclass
@@ -45,6 +47,7 @@ class ChangeScope:
 class DesiredState:
     """The map entries, servers and certificates of all slots. Slots may share an entry key.
 
+    substitutes: the backend whose servers stand in for those of an emptied one, by backend.
     certificates: the number of slots that use each certificate, by id.
     split_services: the number of slots that have a canary split, by service id.
     counted_services: the number of slots whose requests are always counted, by service id.
@@ -52,6 +55,7 @@ class DesiredState:
 
     def __init__(self) -> None:
         self.servers: dict[str, dict[str, str]] = {}
+        self.substitutes: dict[str, str] = {}
         self.certificates: Counter[str] = Counter()
         self.split_services: Counter[str] = Counter()
         self.counted_services: Counter[str] = Counter()
@@ -68,6 +72,7 @@ class DesiredState:
             self._entries.setdefault(key, {})[new.number] = value
         servers = build_servers(new)
         self.servers |= servers
+        self.substitutes |= choose_substitutes(new)
         scope.entries |= dict.fromkeys([*new_entries, *old_entries])
         scope.backends.update(servers)
         _update_counter(self.certificates, old.certificates, new.certificates)
@@ -104,11 +109,13 @@ class LoadedState:
 
     enabled: the names of the enabled servers, by backend.
     disabled: the time at which each disabled server was disabled, by backend and name.
+    emptied_s: the time at which each backend with substitutes lost its own servers.
     """
 
     entries: dict[EntryKey, str] = field(default_factory=dict)
     enabled: dict[str, set[str]] = field(default_factory=dict)
     disabled: dict[tuple[str, str], float] = field(default_factory=dict)
+    emptied_s: dict[str, float] = field(default_factory=dict)
 
     def reconcile(self, desired: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
         """Return the commands that apply the desired state, and record them as applied.
@@ -119,11 +126,21 @@ class LoadedState:
         before_maps: list[str] = []
         after_maps: list[str] = []
         for backend in sorted(scope.backends):
-            servers = desired.servers.get(backend, {})
+            servers = self._choose_servers(desired, backend, now_s)
             before_maps += self._enable(backend, servers)
             (before_maps if servers else after_maps).extend(self._disable(backend, servers, now_s))
         map_commands = self._set_entries(desired, scope.entries)
         return [*before_maps, *map_commands, *([BARRIER, *after_maps] if after_maps else [])]
+
+    def _choose_servers(self, desired: DesiredState, backend: str, now_s: float) -> dict[str, str]:
+        """Return a backend's servers, or substitutes while requests may still wait for it."""
+        servers = desired.servers.get(backend, {})
+        if servers or not self.enabled.get(backend):
+            self.emptied_s.pop(backend, None)
+            return servers
+        if now_s - self.emptied_s.setdefault(backend, now_s) > _SUBSTITUTE_S:
+            return {}
+        return desired.servers.get(desired.substitutes.get(backend, backend), {})
 
     def _enable(self, backend: str, servers: dict[str, str]) -> Iterator[str]:
         for name, settings in servers.items():

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import closing
 from typing import Any
 
 import pytest
 
 from skep.api.types.networking.gateway import RequestField, Split
-from tests.integration.node.gateway.harness import GatewayHarness, steady_load
+from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, steady_load
 
 OWN_COOKIE = RequestField(name="skep-rollout", is_cookie=True)
 
@@ -134,3 +136,31 @@ async def test_dead_task_fails_no_request_and_gets_traffic_once_it_listens(
     await harness.start_tasks("late")
     while (response := await harness.get()) != "late":
         assert response == "a"
+
+
+@pytest.mark.parametrize(
+    ("share", "tasks", "later_split"),
+    [
+        pytest.param(100, ("c", "new"), None, id="completion"),
+        pytest.param(100, ("a", "b"), None, id="abort"),
+        pytest.param(
+            0, ("c", "new"), Split(period="q", share=100, canaries=("c", "new")), id="switch"
+        ),
+    ],
+)
+async def test_request_whose_side_loses_its_tasks_during_its_upload_is_answered(
+    harness: GatewayHarness, share: int, tasks: tuple[str, ...], later_split: Split | None
+) -> None:
+    split = Split(period="p", share=share, canaries=("c", "new"))
+    await harness.serve("a", "b", "c", "new", split=split, repeats_requests=True)
+    reader, writer = await asyncio.open_connection(GATEWAY, harness.proxy.get_route_port("web"))
+    with closing(writer):
+        writer.write(
+            b"PUT / HTTP/1.1\r\nHost: web\r\nConnection: close\r\nContent-Length: 2\r\n\r\n"
+        )
+        await harness.wait_until_idle(streams=1)
+
+        await harness.serve(*tasks, split=later_split, repeats_requests=True)
+        writer.write(b"ok")
+
+        assert (await reader.read()).decode().partition("\r\n\r\n")[2] in tasks

@@ -16,7 +16,7 @@ class StateHarness:
         self.desired, self.loaded = DesiredState(), LoadedState()
         self._slots: dict[int, RouteSlot] = {}
 
-    def put(self, number: int, *tasks: str, **http: object) -> list[str]:
+    def put(self, number: int, *tasks: str, now_s: float = 0, **http: object) -> list[str]:
         route = ProxyRoute(
             service_id=f"s{number}",
             http=HttpRoute(port=80, protocol=TaskProtocol.HTTP1, **http),
@@ -25,7 +25,7 @@ class StateHarness:
         slot, scope = RouteSlot(number=number, serial=number + 1, route=route), ChangeScope()
         self.desired.replace(self._slots.get(number, RouteSlot(number=number)), slot, scope)
         self._slots[number] = slot
-        return self.loaded.reconcile(self.desired, scope, 0)
+        return self.loaded.reconcile(self.desired, scope, now_s)
 
 
 def verbs(commands: list[str]) -> list[str]:
@@ -60,9 +60,28 @@ def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
         "enable server 0.stable/new",
         "disable server 0.stable/old",
         "set map routes.map 1 nobody|0|0|0|~0.stable~~s0~0.stable~~~~|||steady",
-        "del server requests/none",
-        "disable server 0.canary/new",
     ]
+
+
+def test_emptied_backend_follows_the_services_tasks_until_a_much_later_change() -> None:
+    harness = StateHarness()
+    harness.put(0, "old", "new", split=canary(100))
+    harness.put(0, "new")
+
+    harness.put(0, "next", now_s=100)
+    assert harness.loaded.enabled["0.canary"] == harness.loaded.enabled["0.stable"]
+
+    commands = [line.split(":")[0] for line in harness.put(0, "next", now_s=200)]
+    assert commands == ["del server requests/none", "disable server 0.canary/next"]
+
+
+def test_canary_without_a_share_is_no_substitute() -> None:
+    harness = StateHarness()
+    harness.put(0, "old", "new", split=canary(0))
+
+    harness.put(0, "new", split=canary(0))
+
+    assert harness.loaded.enabled["0.stable"] == set()
 
 
 def test_task_that_returns_is_enabled_but_not_added_again() -> None:
