@@ -11,6 +11,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from manager.orchestrator.claims.core.hazards import runs_database
+from manager.orchestrator.claims.core.passwords import list_database_claims, list_other_passwords
 from manager.orchestrator.core.database_passwords import list_managed_passwords
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.digests import compute_keyed_digest
@@ -100,6 +101,28 @@ def check_files_and_accounts(comparison: Comparison) -> Iterator[Remark]:
     """Block a change that gives a database other data files, or other initial settings."""
     for old, new in comparison.iter_updates():
         yield from _iter_database_hazards(comparison, old, new)
+
+
+def check_kept_passwords(comparison: Comparison) -> Iterator[Remark]:
+    """Block a new service whose recipe would set other passwords in a removed database's data."""
+    tx, existing = comparison.tx, {*comparison.before}.union(*comparison.successors.values())
+    for name in sorted(comparison.after.keys() - existing):
+        spec = hide_foreign_contents(comparison, comparison.after[name])
+        service = tx.services.find(name=name) if list_managed_passwords(spec) else None
+        for claim in list_database_claims(tx, service) if service else ():
+            if not (names := list_other_passwords(tx, spec, claim)):
+                continue
+            doubt = "differs" if claim.password_digests else "may differ"
+            yield Remark.hazard(
+                HazardKind.CREDENTIAL,
+                f"service {name}",
+                f"it sets {', '.join(names)} in the kept data of {claim.name}, but the value "
+                f"{doubt} from the password that the database had at its removal",
+                "deploy that password or a new one, but none that a rotation has replaced",
+            ).as_gated(
+                comparison.rules.stops_at_kept_passwords, "kept", _digest_values(tx, spec, names)
+            )
+            break  # the members of a group have the same passwords
 
 
 def check_first_starts(comparison: Comparison) -> Iterator[Remark]:

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from manager.state.core.table_types import Table
 from manager.state.objects.access import AccessSettings
-from manager.state.objects.backup import GoodBackup, VolumeBackup
+from manager.state.objects.backup import GoodBackup, TrialRecord, VolumeBackup
 from manager.state.objects.certificate import Certificate, PendingOrder
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA
@@ -158,6 +158,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Certificate: {"txt_records": 5},
     PendingOrder: {"is_published": 5},
     BackupParameters: {"is_live": 5},
+    TrialRecord: {"failed_inputs_digest": 6},
     GoodBackup: {"set_id": 5, "set_volumes": 5},
     Snapshot: {
         "ScopeID": 5,
@@ -185,6 +186,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "architecture": 6,
         "only_task_id": 6,
         "setback": 6,
+        "password_digests": 6,
     },
     Revision: {"stack_revision": 5},
     TaskStatus: {

@@ -61,6 +61,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     is_files_only:    that trial has run neither a service nor a query.
     inputs_digest:    identifies the load command and the database's image in that trial.
     failure:          why the snapshot `failed_snapshot_id` does not work.
+    failed_inputs_digest:  as `inputs_digest`, for the last trial that has failed.
     has_failed_in_production:  a real restore of that snapshot was rolled back.
     obstacle:         why the later trials have had no verdict; the last one ran on `node_id`.
     is_inconclusive:  one of these obstacles is unlikely to pass by itself.
@@ -76,6 +77,7 @@ class TrialRecord(Struct, frozen=True, kw_only=True):
     obstacle: BackupFailure | None = None
     is_inconclusive: bool = False
     node_id: str = ""
+    failed_inputs_digest: str = ""
 
 
 class VolumeBackup(StoredObject, frozen=True, kw_only=True):

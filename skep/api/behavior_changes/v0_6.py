@@ -183,6 +183,11 @@ PASSWORD_COPIES: Final = _stack_default(
     "stops only if the password changes, and is a whole value or stands in a URL",
     "also stops for one in a file or a command, and for one that returns",
 )
+KEPT_PASSWORDS: Final = _stack_default(
+    "a plan that sets another password in the data of a removed database, as after `skep stack rm`",
+    "has a warning",
+    "has a blocking hazard",
+)
 LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
     "the abort of a rollout whose canary has traffic, while no old task serves",
     "stops the canary's tasks at once",

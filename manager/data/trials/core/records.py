@@ -7,9 +7,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.backups.core.schedule import count_failure
-from manager.data.status.core.proof_inputs import find_proven_ns
+from manager.data.status.core.proof_inputs import compute_inputs_digest, find_proven_ns
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import BackupSettings
+from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import TrialRecord, VolumeBackup
 from manager.state.objects.trial import TrialOutcome
@@ -30,6 +31,10 @@ def compute_next_trial_ns(state: State, record: VolumeBackup, settings: BackupSe
     if (last := trial.obstacle or trial.failure) is None:
         proven_ns = find_proven_ns(state, record)
         return schedule.next_ns(proven_ns) if proven_ns else record.meta.created_ns
+    if trial.failed_inputs_digest and not trial.obstacle:
+        digest = compute_inputs_digest(state, record.volume, record.owner)
+        if digest not in ("", trial.failed_inputs_digest):  # the change may be the repair
+            return last.time_ns
     scheduled_ns = schedule.next_ns(last.time_ns)
     retry_ns = last.time_ns + _RETRY_DELAYS_NS[: last.count][-1]
     return scheduled_ns if last.is_cancelled else min(retry_ns, scheduled_ns or retry_ns)
@@ -44,10 +49,11 @@ def record_trial(tx: Transaction, operation: VolumeOperation) -> None:
         last, snapshot = record and record.last_good, volume.snapshot
         if record and last and snapshot and last.repository == volume.repository:
             trial = _with_result(record.trial or TrialRecord(), operation, snapshot.ID, tx.now_ns)
+            digest = operation.trial.inputs_digests.get(volume.name, "")
             if not (trial.failure or trial.obstacle):
-                trial = replace(
-                    trial, inputs_digest=operation.trial.inputs_digests.get(volume.name, "")
-                )
+                trial = replace(trial, inputs_digest=digest)
+            elif not trial.obstacle and tx.schema >= FIELDS[TrialRecord]["failed_inputs_digest"]:
+                trial = replace(trial, failed_inputs_digest=digest)
             tx.volume_backups.update(replace(record, trial=trial))
 
 

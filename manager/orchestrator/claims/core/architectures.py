@@ -38,7 +38,7 @@ def get_architecture(node: Node) -> str:
 
 def record_architecture(tx: Transaction, consumer: VolumeConsumer, node_id: str) -> None:
     """Record a node's architecture in the claims on a database's files, which outlast the node."""
-    node, volumes = tx.nodes.get(node_id), _list_database_volumes(tx, consumer)
+    node, volumes = tx.nodes.get(node_id), list_database_volumes(tx, consumer)
     if node is None or not volumes or tx.schema < FIELDS[Claim]["architecture"]:
         return
     for claim in list_consumer_claims(tx, consumer):
@@ -57,7 +57,7 @@ def find_volume_architecture(
     claims = [c for c in list_volume_claims(state, volume, owner) if volume in c.volumes]
     if not slots:
         claims = [c for c in claims if c.architecture and not _is_beside_database(state, c, volume)]
-    elif not any(volume in _list_database_volumes(state, slot) for slot in slots):
+    elif not any(volume in list_database_volumes(state, slot) for slot in slots):
         return ""
     return next((_get_claim_architecture(state, claim) for claim in claims), "")
 
@@ -90,7 +90,8 @@ def _find_unportable(spec: ServiceSpec) -> DeclaredDatabase | None:
     return None if database is None or database.recipe.has_portable_files else database
 
 
-def _list_database_volumes(state: State, slot: VolumeConsumer) -> set[str]:
+def list_database_volumes(state: State, slot: VolumeConsumer) -> set[str]:
+    """Return the volumes with the files of a slot's declared database, unless they are portable."""
     if (database := _find_unportable(slot.spec)) is None:
         return set()
     targets = {clean_target(mount.Target) for mount in database.list_mounts()}
@@ -105,7 +106,7 @@ def _is_beside_database(state: State, claim: Claim, volume: str) -> bool:
     service = None if claim.source else state.services.find(name=claim.service_name)
     consumer = None if service is None else get_service_consumer(state, service)
     slot = None if consumer is None else consumer.in_slot(claim.slot)
-    return slot is not None and volume not in _list_database_volumes(state, slot)
+    return slot is not None and volume not in list_database_volumes(state, slot)
 
 
 def _get_claim_architecture(state: State, claim: Claim) -> str:

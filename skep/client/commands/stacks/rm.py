@@ -266,6 +266,7 @@ def _poll(
 RM = Command(
     description="Remove the services, secrets, configs and networks of stacks, with their history, "
     "and wait until their tasks have stopped. Volumes and claims stay, and are listed. "
+    "Rotated secrets are deleted too, so the next deploy has the values in its files. "
     "A preview is removed as on its expiry, with the volumes that it created.\n\n"
     "Exit codes: 0: removed, or there was nothing to remove; 1: an object could not be removed; "
     "4: timed out; 5: no response from the daemon.",

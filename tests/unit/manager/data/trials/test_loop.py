@@ -92,6 +92,19 @@ def test_proven_backup_is_tried_again_with_a_new_load_command(world):
     assert (len(world.trials), world.problems) == (2, FAILED)
 
 
+def test_failed_trial_is_repeated_at_once_with_a_new_load_command(world):
+    world.run(dump="dump", load="broken")
+    world.end_task(TaskState.FAILED)
+    world.wait(60)
+    assert (len(world.trials), world.problems) == (1, FAILED)
+
+    world.run(dump="dump", load="load")
+    world.end_task(TaskState.COMPLETE)
+    world.wait(60)
+
+    assert (len(world.trials), world.problems) == (2, [])
+
+
 def test_proven_backup_is_tried_again_after_a_restore_could_not_load_a_dump(world):
     prove_dump(world)
 
