@@ -8,7 +8,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.data.stack_copies.core.plan import VolumeCopy, is_plain_volume, merge_copies, plan_copy
-from manager.data.stack_copies.core.volumes import StackVolume, find_match, map_volumes
+from manager.data.stack_copies.core.volumes import (
+    StackVolume,
+    explain_no_match,
+    find_match,
+    map_volumes,
+)
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import predates_claim_release
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
@@ -164,7 +169,7 @@ def _plan_volumes(
                 record = DataCopy(volume=match.name, needs_cleaning=needs_cleaning)
                 _add_copy(changeset, volume, planned[-1], record)
             else:
-                _warn_of_empty(changeset, name, f"{source} has no matching volume")
+                _warn_of_empty(changeset, name, explain_no_match(volume, source, sources))
     if planned or is_first_deploy:
         omissions = _iter_omissions(tx, source, specs, {*volumes, *sources})
         changeset.remarks.extend(Remark.warning("", text) for text in omissions)

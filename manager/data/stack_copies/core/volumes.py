@@ -16,6 +16,7 @@ from manager.orchestrator.claims.core.consumers import (
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, to_data_mount
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.replication import is_replication_group
+from skep.api.anonymous_volumes import is_any_anonymous_volume_name
 from skep.api.labels.volume_use import is_member_state
 from skep.api.types.services import ServiceSpec
 
@@ -34,8 +35,14 @@ class StackVolume(Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """Its name in the stack's file; "" if the file gives it a full name."""
+        """Its name in the stack's file; "" if the file gives it a full name.
+
+        Managers get only names, so a full name with the stack's prefix counts as a key too, unless
+        it is one that Skep gave to an unnamed volume.
+        """
         prefix = f"{self.stack}_"
+        if is_any_anonymous_volume_name(self.name):
+            return ""
         return self.name.removeprefix(prefix) if self.name.startswith(prefix) else ""
 
     @property
@@ -69,3 +76,15 @@ def find_match(volume: StackVolume, sources: Mapping[str, StackVolume]) -> Stack
         s for s in sources.values() if not (s.key and volume.key) and s.places & volume.places
     ]
     return matches[0] if len(matches) == 1 else None
+
+
+def explain_no_match(volume: StackVolume, stack: str, sources: Mapping[str, StackVolume]) -> str:
+    """Return why a volume gets no data from a stack, with a remedy if only the keys differ."""
+    reason = f"{stack} has no matching volume"
+    others = [s for s in sources.values() if s.places & volume.places]
+    if len(others) != 1 or find_match(volume, sources):
+        return reason
+    return (
+        f"{reason}. {others[0].name} has the same service and path, but another key: to copy it, "
+        f"use that key, or a `name` that does not begin with {volume.stack}_"
+    )

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.upgrades.core.features import DATA_COPIES, WriteRequest, find_missing_feature
 from skep.api.access.principal import SYSTEM
+from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.errors import InvalidArgument
 from skep.api.types.auth.access import AccessPolicy
 from skep.api.types.cluster_networks import PortConfig
@@ -82,7 +83,9 @@ def test_plan_warns_of_data_without_a_copy(shop):
     planned = plan(shop, app("web", volume("shop_new"), volume("shop_c", "/c", "cache"), folder))
 
     assert planned.Warnings == [
-        "volume shop_new: it starts empty, since blog has no matching volume",
+        "volume shop_new: it starts empty, since blog has no matching volume. blog_files has the "
+        "same service and path, but another key: to copy it, use that key, or a `name` that does "
+        "not begin with shop_",
         "service shop_web: /folder gets no copy, since it is not a local volume with a home",
     ]
 
@@ -113,6 +116,13 @@ def test_volume_with_a_full_name_matches_by_its_mount(shop):
     deploy_source(shop, app("web", volume("archive")))
 
     assert map_origins(plan(shop, WEB)) == {"shop_files": "the current files of archive"}
+
+
+def test_named_volume_of_an_image_matches_by_its_mount(shop):
+    name = build_anonymous_volume_name("blog_web", 1, "/data")
+    deploy_source(shop, app("web", volume(name)))
+
+    assert map_origins(plan(shop, WEB)) == {"shop_files": f"the current files of {name}"}
 
 
 def test_existing_volume_gets_no_copy(shop):
