@@ -45,6 +45,7 @@ from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.database_versions import check_not_upgrading
+from manager.state.queries.repositories import is_opened_repository
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
@@ -101,6 +102,7 @@ def distribute_version(
         Warnings=[*warnings, *carried.warnings],
         ChangedSecrets=carried.changed_names or UNSET,
         AlreadyRefusing=sorted(refusing) or UNSET,
+        IsRepository=(isinstance(current, Secret) and is_opened_repository(tx, current)) or UNSET,
     )
 
 

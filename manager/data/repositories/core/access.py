@@ -12,10 +12,10 @@ from manager.services.core.backup_settings import (
     BackupSettings,
     explain_foreign_repository,
 )
-from manager.state.objects.backup import BackupRepository, backup_record_id
-from manager.state.objects.meta import derive_id
+from manager.state.objects.backup import BackupRepository
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
+from manager.state.queries.repositories import compute_address_digest, find_repository_record
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import find_secret
 from manager.state.queries.volume_ids import find_backup_record
@@ -68,18 +68,14 @@ def load_repository(state: State, name: str) -> Repository:
         access, cluster_key = parse_repository(secret.spec.Data)
     except InvalidArgument as error:
         raise InvalidArgument(f"secret {name} is not a valid repository: {error.message}") from None
-    location = parse_location(access.Address)
-    digest = derive_id(f"{location.url}/{location.path.rstrip('/')}")
-    record = state.backup_repositories.get(backup_record_id(name))
-    if record is not None and record.address_digest != digest:
-        record = None
+    record = find_repository_record(state, name, access.Address)
     _check_synced_folder(state, secret, access)
     return Repository(
         secret=name,
         owner=get_owner(secret),
         access=replace(access, ID=record.restic_id) if record else access,
         cluster_key=cluster_key,
-        address_digest=digest,
+        address_digest=compute_address_digest(access.Address),
         record=record,
     )
 

@@ -45,6 +45,8 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     ChangedSecrets: the other secrets that get a new version, since they have a copy of a
         database's password; omitted if there are none.
     SkipsCanary: confirms the request's SkipCanary, which a leader before 0.6.0 ignores.
+    IsRepository: the secret describes a backup repository that the cluster has opened before, so a
+        listing of its snapshots tests the version; omitted otherwise.
     """
 
     ID: str
@@ -57,6 +59,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     AlreadyRefusing: list[str] | UnsetType = UNSET
     ChangedSecrets: list[str] | UnsetType = UNSET
     SkipsCanary: bool | UnsetType = UNSET
+    IsRepository: bool | UnsetType = UNSET
 
 
 class RollbackRequest(Struct, frozen=True, kw_only=True):

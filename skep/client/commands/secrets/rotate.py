@@ -14,7 +14,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from skep.api.behavior_changes.v0_3 import ROTATION_WAITS
-from skep.api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.types.data.restores import RESPONSE_TIMEOUT_S, SnapshotList
 from skep.api.types.deploys.contents import (
     ContentVersion,
     PlannedUpdate,
@@ -33,6 +34,7 @@ from skep.client.connection.node import is_change_disabled
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.terminal import print_warning, print_warnings
+from skep.process.printable import sanitize_line
 
 _MAX_DATA_BYTES = 1000 * 1024
 _ACTION_DESCRIPTIONS = {
@@ -187,7 +189,25 @@ def _print_and_wait(
     lines += _describe_jobs(result)
     print_object(args, result, result.Services if args.quiet else lines)
     print_warnings(result.Warnings)
-    return watch_rotation(api, args, kind, result)
+    exit_code = watch_rotation(api, args, kind, result)
+    if result.IsRepository:
+        _try_repository(api, args.name)
+    return exit_code
+
+
+def _try_repository(api: ApiClient, secret: str) -> None:
+    """Warn if a secret does not open its backup repository, which no task would show."""
+    path, query = "/cluster/volume-snapshots", {"repository": secret}
+    try:
+        failures = api.get(path, SnapshotList, query=query, timeout_s=RESPONSE_TIMEOUT_S).Failures
+    except SkepError as error:
+        print_warning(f"the repository was not opened with this version: {error.message}")
+        return
+    if failures:
+        print_warning(
+            f"backups may now fail: {sanitize_line(failures[0], 2000)}. A new password needs "
+            f"`restic key add` first, and `skep secret rollback {secret}` undoes the rotation"
+        )
 
 
 def _describe_jobs(result: RotateResponse) -> list[str]:

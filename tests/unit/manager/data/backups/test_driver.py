@@ -6,6 +6,8 @@ from msgspec.structs import replace
 from manager.data.backups.start import reset_repository
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
+from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, SkepError
 from skep.api.types.data.backups import ResetRequest
@@ -200,6 +202,18 @@ def test_backup_follows_a_rotation_of_the_secret(shop):
 
     access = shop.restic.list_steps(BackUpVolume)[-1].Repository
     assert (access.Password, access.ID) == ("new", shop.repository().restic_id)
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"), [(env_file(password="new"), True), (env_file("/mnt/backups"), False)]
+)
+def test_rotation_says_whether_its_repository_must_exist(shop, data, expected):
+    shop.deploy(stack(app("db", volume("pg"))))
+    shop.back_up("pg")
+
+    response = shop.call(rotate_secret_or_config(shop.env, SECRET, "backups", data, SYSTEM))
+
+    assert bool(response.IsRepository) is expected
 
 
 def test_new_address_in_the_secret_starts_a_new_repository(shop):

@@ -40,6 +40,24 @@ def test_wait_ends_with_the_result_and_leaves_the_output_as_in_release_0_2(
     assert capsys.readouterr().out == "key has a new version; it goes to web.\n"
 
 
+@pytest.mark.parametrize(
+    ("listing", "is_warned"),
+    [
+        ((200, {"Snapshots": [], "Failures": ["cannot read it: wrong password"]}), True),
+        ((200, {"Snapshots": [], "Failures": []}), False),
+        ((403, {"message": "denied"}), True),
+    ],
+)
+def test_new_version_of_a_repositorys_secret_is_tried(listing, is_warned, capsys):
+    rotated = (200, ROTATED[1] | {"IsRepository": True})
+
+    exit_code = run_scripted(
+        [rotated, status("done"), listing], "secret", "rotate", "key", __file__
+    )
+
+    assert (exit_code, "Warning" in capsys.readouterr().err) == (0, is_warned)
+
+
 def test_other_secrets_with_the_password_are_named(capsys):
     rotated = (200, ROTATED[1] | {"ChangedSecrets": ["url"]})
 
