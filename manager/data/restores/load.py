@@ -21,7 +21,7 @@ from manager.data.restores.core.load_script import IMAGE_WRITES, describe_lost_w
 from manager.data.restores.core.load_task import (
     build_load_task,
     explain_load,
-    has_recipe_load,
+    find_load_recipe,
     list_other_paths,
     list_subpaths,
     map_loaded_targets,
@@ -40,6 +40,7 @@ from skep.api.databases import declares_database
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD, BACKUP_STOP
+from skep.api.labels.table.databases import DATABASE_PATH
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.data.volume_operations import VolumeOperationKind
 from skep.api.types.data.volume_steps import CreateStaging, StepDone, build_staging_name
@@ -53,6 +54,7 @@ _REMEDY: Final = (
     f"; `skep volume restore --raw` gives you the dump, and with {BACKUP_STOP}=true later backups "
     "need no load"
 )
+_PATH_REMEDY: Final = f"; {DATABASE_PATH} must name the same file as when the dump was made"
 _OVERRIDE: Final = "; `skep volume restore --no-rollback` takes it anyway"
 
 
@@ -87,11 +89,7 @@ async def load_dump(
         if differences := explain_differences(lines):
             is_restore = is_backup and run.operation.kind is VolumeOperationKind.RESTORE
             raise Conflict(differences + (_OVERRIDE if is_restore else ""))
-        is_stopped = task is None or task.desired_state > TaskState.COMPLETE
-        outcome = "was interrupted" if is_stopped else "has failed"
-        remedy = _REMEDY if is_backup and not is_stopped and has_recipe_load(service, load) else ""
-        subject = "the load" if run.operation.upgrade else f"the command of {BACKUP_LOAD}"
-        raise Conflict(f"{subject} {outcome}: {_explain_failure(task)}{remedy}")
+        raise Conflict(_describe_failure(run.operation, index, service, task))
     if run.operation.upgrade and (reason := explain_no_comparison(lines)):
         raise Conflict(f"the loaded data was not compared with the old server's: {reason}")
     for note in list_load_notes(get_restore(run.operation).volumes[min(targets)].name, lines):
@@ -144,6 +142,21 @@ def _create_task(
     for index, target in targets.items():
         operation = update_volume(tx, operation, index, load=replace(load, target=target))
     return operation
+
+
+def _describe_failure(
+    operation: VolumeOperation, index: int, service: Service, task: Task | None
+) -> str:
+    is_stopped = task is None or task.desired_state > TaskState.COMPLETE
+    outcome = f"{'was interrupted' if is_stopped else 'has failed'}: {_explain_failure(task)}"
+    if operation.upgrade:
+        return f"the load {outcome}"
+    if (recipe := find_load_recipe(service, _get_load(operation, index))) is None:
+        return f"the command of {BACKUP_LOAD} {outcome}"
+    message = f"the load of the {recipe.title} recipe {outcome}"
+    if is_stopped or operation.origin:
+        return message
+    return message + (_REMEDY if recipe.servers else _PATH_REMEDY)
 
 
 def _explain_failure(task: Task | None) -> str:

@@ -31,7 +31,7 @@ from skep.api.labels.backups import get_mount_backup_labels
 from skep.api.labels.table.backups import BACKUP_DUMP, BACKUP_LOAD
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import IMAGE_OPTIONS_LABEL, find_database
-from skep.api.recipes.recipe import INIT_SCRIPTS
+from skep.api.recipes.recipe import INIT_SCRIPTS, Recipe
 from skep.api.types.cluster.runs import OneOffRequest
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
@@ -143,8 +143,14 @@ def build_load_task(
 
 def has_recipe_load(service: Service, load: DumpLoad) -> bool:
     """Return whether a load starts a database server by its recipe."""
+    recipe = find_load_recipe(service, load)
+    return bool(recipe and recipe.servers)
+
+
+def find_load_recipe(service: Service, load: DumpLoad) -> Recipe | None:
+    """Return the recipe whose command a load runs; None if the user has set the command."""
     database = find_database(service.spec.TaskTemplate, service.spec.Labels)
-    return bool(database and database.recipe.servers) and not _has_own_load(service, load.target)
+    return database.recipe if database and not _has_own_load(service, load.target) else None
 
 
 def explain_load(task: Task | None) -> str:

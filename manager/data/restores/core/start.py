@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -17,18 +17,26 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.member_data import check_not_dissolving
 from manager.orchestrator.core.database_passwords import list_managed_passwords, list_password_ids
 from manager.secrets.core.password_rotation import list_carrying_secrets
+from manager.secrets.core.variables import parse_or_empty
 from manager.services.core.backup_admission import is_database_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.objects.secret import Secret
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.replication import find_member_secret
-from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
+from manager.state.queries.secret_versions import (
+    get_current_since_ns,
+    get_original_name,
+    list_versions,
+)
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import find_env_files
 from skep.api.types.data.restores import PlannedVolume, RestorePlan
 from skep.api.types.data.volume_operations import VolumeOperationKind
+from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
@@ -143,7 +151,50 @@ def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) 
     managed_ids = _iter_managed_password_ids(state, volume, group, env_ids)
     ids = {ref.SecretID for ref in references}.difference(managed_ids)
     secrets = filter(None, map(state.secrets.get, ids))
-    return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})
+    newer = (secret for secret in secrets if get_current_since_ns(secret) > time_ns)
+    databases = [s.spec for s in group.slots if is_database_of(s, volume.name)]
+    return sorted(
+        {
+            get_original_name(secret)
+            for secret in newer
+            if secret.id not in env_ids
+            or not _differs_only_in(
+                state, secret, time_ns, _list_managed_variables(state, secret, databases, specs)
+            )
+        }
+    )
+
+
+def _list_managed_variables(
+    state: State, env_file: Secret, databases: Sequence[ServiceSpec], specs: Sequence[ServiceSpec]
+) -> set[str]:
+    """Return the variables of an env file with a password that a recipe sets, or with a copy."""
+    search, names = PasswordSearch(state, specs), set[str]()
+    for database in filter(list_managed_passwords, databases):
+        if env_file.id in list_password_ids(database.TaskTemplate, database.Labels):
+            names.update(list_managed_passwords(database))
+        names.update(
+            copy.variable
+            for account in list_accounts(state, database).values()
+            for spec in specs
+            for copy in search.find_copies(spec, account)
+            if copy.is_certain and copy.source and copy.source.id == env_file.id
+        )
+    return names
+
+
+def _differs_only_in(state: State, env_file: Secret, time_ns: int, variables: set[str]) -> bool:
+    """Return whether a kept version shows that no other variable has changed since a time."""
+    earlier = {
+        record.number: version
+        for version in list_versions(state.secrets, get_original_name(env_file))
+        for record in version.records
+        if record.created_ns <= time_ns
+    }
+    if not (earlier and variables):
+        return False
+    old, new = (parse_or_empty(v.spec.Data) for v in (earlier[max(earlier)], env_file))
+    return {name for name, _ in old.items() ^ new.items()} <= variables
 
 
 def _iter_managed_password_ids(

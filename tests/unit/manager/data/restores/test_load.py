@@ -97,6 +97,18 @@ def test_load_of_a_recipe_asks_for_the_images_options_and_names_a_remedy(world) 
     assert "--raw" in world.finish(plan).message
 
 
+def test_failed_load_of_a_recipe_names_the_recipe_and_its_path(world) -> None:
+    sqlite = {"skep.database": "sqlite", "skep.database.path": "/data/typo.db"}
+    run_database(world, labels=REPOSITORY | sqlite)
+    plan, task = start_load(world, Replace=True)
+
+    end(world, task, TaskState.FAILED)
+
+    message = world.finish(plan).message
+    assert message.startswith("the load of the SQLite recipe has failed")
+    assert "skep.database.path" in message
+
+
 @pytest.mark.parametrize(
     ("log", "note"),
     [

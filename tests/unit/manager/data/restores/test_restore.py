@@ -6,12 +6,15 @@ import pytest
 
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
+from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.data.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.data.volume_steps import CheckInstall, FetchSnapshot
 from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import GlobalService, ServiceMode
+from skep.process.times import to_api_time
 from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import mount
 from tests.unit.manager.data.restores.world import FETCH_S, find_other
@@ -254,6 +257,26 @@ def test_copy_of_a_password_that_the_recipe_sets_gets_no_warning(world) -> None:
     warnings = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
 
     assert "older than the secrets env, key:" in warnings[-1]
+
+
+@pytest.mark.parametrize("is_warned", [False, True])
+def test_env_file_gets_a_warning_only_for_a_change_beyond_the_password(world, is_warned) -> None:
+    settings = b"DB_PASSWORD=t0psecret\nTOKEN=t0ken\n"
+    for name, data in {"root": b"t0psecret", "env": settings}.items():
+        world.call(create_object(world.env, SECRET, SecretSpec(Name=name, Data=data)))
+    rows, labels = volume("shop_pg", "/var/lib/mysql"), {"skep.database": "mariadb"}
+    db = app("db", rows, secrets=("root",), labels=labels)
+    db = with_container(db, Env=["MARIADB_ROOT_PASSWORD_FILE=/run/secrets/root"])
+    world.run(db, app("web", secrets=("env",), labels={"skep.secrets.env-file": "env"}))
+    world.back_up("shop_pg", Time=to_api_time(world.env.store.now_ns()))
+    world.wait(5)
+    change = ("env", settings.replace(b"t0ken", b"other")) if is_warned else ("root", b"n3wsecret")
+    world.call(rotate_secret_or_config(world.env, SECRET, *change, SYSTEM))
+    world.wait(60)
+
+    warnings = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
+
+    assert any("older than the secret env" in text for text in warnings) is is_warned
 
 
 def test_password_that_the_recipe_sets_gets_no_warning(world) -> None:
