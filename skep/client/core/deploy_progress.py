@@ -46,6 +46,7 @@ class DeployTracker:
     def __init__(self) -> None:
         self.rows: dict[str, ServiceRow] = {}
         self._is_rolling_back = False
+        self._has_taken_notes = False
         self._logged: set[tuple[str, str]] = set()
         self._explained_s: dict[str, float] = {}
 
@@ -74,9 +75,10 @@ class DeployTracker:
         notes = [(s.Name, note) for s in status.Services for note in s.Notes or ()]
         new = [note for note in notes if note not in self._logged]
         self._logged.update(new)
-        return [
-            f"[{format_elapsed(elapsed_s)}] {name}: {sanitize_line(text)}" for name, text in new
-        ]
+        # A wait that joins a deploy, as after a promotion, finds notes of unknown age.
+        time = format_elapsed(elapsed_s) if self._has_taken_notes else "earlier"
+        self._has_taken_notes = True
+        return [f"[{time}] {name}: {sanitize_line(text)}" for name, text in new]
 
     def _build_rows(self, status: StackStatus, state: DeployState) -> Iterator[ServiceRow]:
         services = {service.Name: service for service in status.Services}

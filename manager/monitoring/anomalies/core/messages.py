@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.monitoring.anomalies.core.baselines import ErrorBaseline, LatencyBaseline
-from manager.monitoring.anomalies.core.bursts import Burst
+from manager.monitoring.anomalies.core.bursts import CALM_S, Burst
 from manager.reporting.finding import format_span
 from skep.process.times import SECOND_NS
 
@@ -44,7 +44,8 @@ def describe_latency(
 
 def _describe_burst(burst: Burst, verbs: tuple[str, str], started_s: float, now_s: float) -> str:
     subject = f"{_format_share(burst.share)} of its requests"
-    if now_s - burst.last_s < _PAST_AFTER_S:
+    # Good requests show the end sooner than silence does.
+    if now_s - burst.last_s < (CALM_S if burst.calm_trials else _PAST_AFTER_S):
         return f"{subject} {verbs[0]} for {_format_seconds(now_s - started_s)}"
     return f"{subject} {verbs[1]} until {_format_seconds(now_s - burst.last_s)} ago"
 

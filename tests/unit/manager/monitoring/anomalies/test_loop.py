@@ -96,6 +96,15 @@ async def test_problem_notes_errors_without_a_5xx_status(leader, statuses, has_e
     assert problem.has_errors_below_500 is has_errors_below_500
 
 
+async def test_errors_are_in_the_past_once_each_gateway_has_reported_none(leader):
+    await leader.serve(60)
+    await leader.serve(10, t1=count(25, 20))
+
+    (problem,) = await leader.serve(10)
+
+    assert problem.message.startswith("20 % of its requests failed until 10 s ago")
+
+
 async def test_time_of_the_last_error_is_kept_although_it_is_no_problem(leader):
     await leader.serve(5, t1=count(25, 1))
     failed_ns = leader.clock.now_ns()

@@ -107,3 +107,13 @@ def test_rollout_under_an_older_manager_is_logged_by_its_messages() -> None:
     holding = "deploying", "rolling_out", "step 1/2 (25 %): holding"
 
     assert log((0, *holding), (60, *holding)) == ["[0:00] web: step 1/2 (25 %): holding"]
+
+
+def test_notes_from_before_the_wait_have_no_time() -> None:
+    tracker, lines = DeployTracker(), []
+    for elapsed_s, notes in [(0, ["it now stops"]), (5, ["it now stops", "it runs again"])]:
+        _, body = status("deploying", "starting")
+        body["Services"][0]["Notes"] = notes
+        lines += tracker.take_notes(msgspec.convert(body, StackStatus), elapsed_s)
+
+    assert lines == ["[earlier] web: it now stops", "[0:05] web: it runs again"]
