@@ -85,8 +85,8 @@ class WatchFilter(Generic[T]):
 class Mailbox:
     """A bounded queue of a watcher's unread events, with one list of events per command.
 
-    `wake` is called when an empty mailbox receives events. Watchers of whole kinds share the lists,
-    so they must not be modified.
+    `wake` is called when an empty mailbox receives events. Watchers of whole kinds share the queued
+    lists, so `take` returns a copy.
     """
 
     def __init__(
@@ -133,7 +133,7 @@ class Mailbox:
             events = self._pending.popleft()
             self._count -= len(events)
             if self._accepts_all:
-                return events
+                return events.copy()
             accepts = self.filters[0].accepts if len(self.filters) == 1 else self._accepts
             if matching := list(filter(accepts, events)):
                 return matching

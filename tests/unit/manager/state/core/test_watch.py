@@ -52,6 +52,19 @@ def ids(events: list[StoreEvent]) -> list[str]:
     return [event.object.id for event in events]
 
 
+def test_watcher_that_extends_its_list_gives_no_event_to_another() -> None:
+    feed = Feed()
+    batching = feed.watch(WatchFilter(TASKS), WatchFilter(SERVICES))
+    other = feed.watch(WatchFilter(TASKS))
+    feed.change(create_task("a"))
+    feed.change(lambda tx: tx.services.create(WEB))
+
+    batch = batching.take()
+    batch += batching.take()
+
+    assert ids(other.take()) == ["a"]
+
+
 def test_the_events_of_a_command_come_as_one_list() -> None:
     feed = Feed()
     mailbox = feed.watch(WatchFilter(TASKS))
