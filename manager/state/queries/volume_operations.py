@@ -10,6 +10,8 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import is_up
+from manager.state.queries.volume_ids import list_volume_claims
 from skep.api.errors import Conflict
 
 
@@ -52,3 +54,13 @@ def are_backups_paused(state: View | Transaction) -> bool:
     It may be a rehearsal, whose snapshots would hide those of the original from the next restore.
     """
     return any(cluster.backups_paused_ns for cluster in state.unfiltered.clusters)
+
+
+def has_unrecovered_volumes(state: View | Transaction) -> bool:
+    """Return whether a volume with backups has its home on a node that is down or gone."""
+    return any(
+        claim.node_id and not is_up(state.unfiltered.nodes.get(claim.node_id))
+        for record in state.volume_backups
+        if record.volume and (record.last_good or record.schedule)
+        for claim in list_volume_claims(state, record.volume, record.owner)
+    )

@@ -17,6 +17,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, VolumeBackup, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.scopes import find_stack_scope, get_access_policy
+from manager.state.queries.volume_operations import has_unrecovered_volumes
 from manager.state.refs import get_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE
@@ -25,6 +26,10 @@ from skep.api.labels.table.backups import BACKUP_CLUSTER
 from skep.api.types.data.volume_operations import VolumeOperationKind
 
 _KEY: Final = re.compile(r"SKEPBACKUP-1-[A-Za-z0-9+/_-]{43}=?")
+_UNRECOVERED: Final = (
+    "warning: this resumes the backup schedules, although some volumes are still on lost nodes: "
+    "run `skep node recover --all`"
+)
 
 
 def start_requested_backup(tx: Transaction, name: str, operation_id: str) -> VolumeOperation:
@@ -35,6 +40,8 @@ def start_requested_backup(tx: Transaction, name: str, operation_id: str) -> Vol
     operation = _start(tx, name, operation_id)
     if (cluster := get_cluster(tx.clusters)).backups_paused_ns:
         tx.clusters.update(replace(cluster, backups_paused_ns=0))
+        if has_unrecovered_volumes(tx):
+            return tx.volume_operations.update(replace(operation, notes=[_UNRECOVERED]))
     return operation
 
 

@@ -23,7 +23,7 @@ from manager.state.objects.backup import (
 from manager.state.objects.volume_operation import STALL_MINUTES, VolumeOperation
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.volume_ids import find_valid_backup, list_volume_operations
-from manager.state.queries.volume_operations import are_backups_paused
+from manager.state.queries.volume_operations import are_backups_paused, has_unrecovered_volumes
 from skep.api.access.redaction import hide_in_text
 from skep.api.anonymous_volumes import is_any_anonymous_volume_name
 from skep.api.behavior_changes.v0_5_data import DOUBTFUL_BACKUP_FINDINGS
@@ -66,6 +66,8 @@ def _check_pause(view: View) -> Iterator[Finding]:
             "back up"
         )
         command = "skep cluster backup --repository"
+        if has_unrecovered_volumes(view):
+            message, command = f"{message} with `{command}`", "skep node recover --all"
         yield get_subject(CLUSTER_STATE).report(Level.ERROR, "backups-paused", message, command)
 
 

@@ -84,10 +84,14 @@ class _Change(Struct, frozen=True):
 
 
 class Explanation(Struct, frozen=True):
-    """A change in words, and its node if an event of a node came before the problem."""
+    """A change in words, and its node if an event of a node came before the problem.
+
+    is_outage:  the problem began with such an event or a restore, which no rollback undoes.
+    """
 
     text: str = ""
     node_id: str = ""
+    is_outage: bool = False
 
 
 class RecentChanges:
@@ -140,7 +144,9 @@ class RecentChanges:
             return Explanation()
         when = _describe_age(best, started_ns)
         text = sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
-        return Explanation(text, best.node_id if _precedes(best, started_ns) else "")
+        if not _precedes(best, started_ns):
+            return Explanation(text)
+        return Explanation(text, best.node_id, is_outage=best.kind is _NODE)
 
     def _waits_for_data(self, service: Service) -> bool:
         tasks = self._view.tasks
@@ -186,6 +192,7 @@ class RecentChanges:
         if view.tasks.count(service=service.id) > _MAX_TASKS:
             return  # one node or task rarely matters to so large a service
         tasks, waits_for_data = view.tasks.by(service=service.id), self._waits_for_data(service)
+        yield from _iter_data_losses(view, service, tasks if waits_for_data else ())
         for task in tasks:
             if (node := view.nodes.get(task.node_id)) is not None:
                 is_home = waits_for_data and _is_still_missing(task, node, tasks)
@@ -280,6 +287,23 @@ def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Caus
                 event = "rollback" if record.cause is Cause.ROLLBACK else "rotation"
                 text = f"the {event} of {get_kind_name(used)} {name} (version {record.number})"
                 yield record.created_ns, record.cause, text
+
+
+def _iter_data_losses(view: View, service: Service, waiting: Sequence[Task]) -> Iterator[_Change]:
+    """Yield the cluster's restore, or else the removal of a home. Neither leaves a node's event.
+
+    waiting:  the service's tasks, if one of them waits for its data.
+    """
+    state, name = view.unfiltered, service.spec.Name
+    if restored_ns := max((cluster.backups_paused_ns for cluster in state.clusters), default=0):
+        text = "the restore of the cluster"
+        yield _Change(_NODE, restored_ns, text, service, is_ongoing=bool(waiting))
+        return
+    for claim in view.claims.by(service=name) if waiting else ():
+        if claim.node_id and claim.node_id not in state.nodes:
+            text = f"the removal of node {claim.hostname}, which had the data of {name}"
+            since_ns = max(task.meta.created_ns for task in waiting)
+            yield _Change(_NODE, since_ns, text, service, is_ongoing=True)
 
 
 def _iter_node_events(node: Node, task: Task, *, is_home: bool) -> Iterator[tuple[int, str]]:

@@ -74,6 +74,8 @@ def _suggest_rollback(reporter: ServiceReporter, problem: TrafficProblem) -> str
     )
     if origin != deployed[-1] or origin.restored_number or not has_begun_with_it:
         return ""
+    if reporter.changes.explain(reporter.service, problem.started_ns).is_outage:
+        return ""
     return f"; `skep stack rollback {stack}` undoes revision {origin.number}"
 
 

@@ -1,6 +1,7 @@
 """A stack's canary and findings use the stack's revision numbers, and not the service's."""
 
 import pytest
+from msgspec.structs import replace
 
 from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.monitoring.overview.core.running_tasks import check_traffic
@@ -8,6 +9,7 @@ from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import inspect_rollout
+from manager.state.refs import get_cluster
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.monitoring.overview import FindingLevel
 from tests.stateful.invariants import image_of, live_tasks
@@ -91,3 +93,24 @@ def test_errors_that_began_with_a_release_name_its_rollback(shop, images, age_s,
     (finding,) = check_traffic(reporter, [problem])
 
     assert ("`skep stack rollback shop` undoes revision 2" in finding.Message) is is_named
+
+
+def test_errors_after_a_restore_of_the_cluster_are_not_blamed_on_a_release(shop):
+    for image in ("v1", "v2"):
+        shop.deploy(stack(service("web", image)))
+    shop.wait(400)
+
+    def restore(tx):
+        tx.clusters.update(replace(get_cluster(tx.clusters), backups_paused_ns=tx.now_ns))
+
+    shop.call(shop.env.store.update(restore))
+    shop.wait(5)
+    now_ns = shop.env.store.now_ns()
+    problem = TrafficProblem(
+        level=FindingLevel.ERROR, reason=ERROR_RATE, message="errors", started_ns=now_ns
+    )
+    reporter = ServiceReporter(shop.view, shop.get("web"), RecentChanges(shop.view), now_ns)
+
+    (finding,) = check_traffic(reporter, [problem])
+
+    assert (finding.Message, finding.After) == ("errors", "the restore of the cluster, 5 s earlier")

@@ -102,6 +102,23 @@ def test_restored_cluster_runs_no_schedule_until_a_user_backs_it_up(shop):
     assert shop.restic.snapshots != []
 
 
+def test_restored_cluster_is_told_to_recover_its_volumes_before_it_backs_up(shop):
+    shop.deploy(stack(app("db", volume("pg", schedule=MINUTELY))))
+    shop.back_up("pg")
+
+    def restore(tx):
+        tx.clusters.update(replace(get_cluster(tx.clusters), backups_paused_ns=1))
+        for claim in [*tx.claims]:
+            tx.claims.update(replace(claim, node_id="gone"))
+
+    shop.write(restore)
+
+    findings = check_data(shop.view, shop.clock.now_ns())
+    commands = [f.Command for f in findings if f.Reason == "backups-paused"]
+    assert commands == ["skep node recover --all"]
+    assert "skep node recover --all" in "".join(shop.start_cluster_backup().Notes)
+
+
 def test_prune_applies_the_retention_and_spares_the_snapshots_of_the_original(shop):
     shop.label_swarm(keep="last=1")
     shop.add_image("a", "w2")

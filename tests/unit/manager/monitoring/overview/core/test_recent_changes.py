@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from manager.access.core.view import ScopedView
 from manager.monitoring.overview.core.recent_changes import RecentChanges
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
+from manager.state.objects.claim import Claim
 from manager.state.objects.node import NodeDrain
 from manager.state.objects.secret import Secret, VersionRecord
 from manager.state.objects.service import Revision
@@ -181,6 +182,17 @@ async def test_rotation_does_not_explain_a_wait_for_data(shop):
     await shop.put(replace(shop.view.tasks.require("t1"), status=waiting))
 
     assert describe(shop) == ""
+
+
+async def test_removed_home_explains_its_stack_better_than_an_update(shop):
+    await update(shop, "web")
+    shop.wait(60)
+    await shop.put(Claim(id="c", node_id="gone", hostname="old", service_name="db", owner="shop"))
+    waiting = TaskStatus(State=TaskState.PENDING, Err="waits for the volume rows on old")
+
+    await shop.start(shop.view.services.require("db"), node_id="", running_ns=0, status=waiting)
+
+    assert describe(shop) == "the removal of node old, which had the data of db, 12 s earlier"
 
 
 async def test_lost_home_explains_a_database_that_had_stopped_before(shop):
