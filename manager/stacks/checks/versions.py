@@ -18,7 +18,6 @@ from manager.state.queries.databases import find_reported_image
 from manager.state.queries.images import get_image
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from manager.state.queries.replication import is_replication_group
-from skep.api.behavior_changes.v0_6 import MAJOR_VERSIONS
 from skep.api.databases import get_program_image, is_within
 from skep.api.errors import Conflict
 from skep.api.labels.backups import list_backup_labels
@@ -163,7 +162,7 @@ def _build_hazard(comparison: Comparison, change: VersionChange) -> Remark:
         return build_data_hazard(
             change.name,
             f"{change.describe()}, and the stack's defaults leave its files unconverted",
-            f"deploy with `--defaults {MAJOR_VERSIONS.level}`, which converts them; {_GUIDE}",
+            f"deploy with `--defaults 0.6.0`, which converts them; {_GUIDE}",
         )
     return build_data_hazard(
         change.name,
