@@ -71,7 +71,7 @@ def test_update_of_another_service_does_not_explain_a_waiting_member(groups):
 
     cause = RecentChanges(groups.view).explain(groups.get("db"), groups.env.store.now_ns())
 
-    assert cause.text == ""
+    assert cause.text.startswith(f"the removal of node host-{lost}, which had the data of shop_db")
 
 
 def test_drained_member_names_its_activation(groups):
