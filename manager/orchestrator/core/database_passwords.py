@@ -100,6 +100,14 @@ def is_locked_out(state: View | Transaction, client: Service, task: TaskSpec) ->
     return False
 
 
+def would_split_passwords(state: View | Transaction, service: Service, task: TaskSpec) -> bool:
+    """Return whether a database or a client would have another password than the other side."""
+    if not list_password_variables(service.spec):
+        return is_locked_out(state, service, task)
+    read = partial(_read_passwords, state.unfiltered, service.spec)
+    return read(task) != read(service.spec.TaskTemplate)
+
+
 def _iter_databases(
     state: View | Transaction, client: Service, template: TaskSpec
 ) -> Iterator[Service]:

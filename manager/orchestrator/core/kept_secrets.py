@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.database_passwords import would_split_passwords
 from manager.orchestrator.core.kept_variables import (
     list_differing_variables,
     with_current_variables,
@@ -20,8 +21,9 @@ from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import get_original_name
-from manager.state.queries.stacks import find_latest
+from manager.state.queries.stacks import find_latest, keeps_old_behavior
 from skep.api.behavior_changes.v0_4 import KEPT_SECRETS
+from skep.api.behavior_changes.v0_6 import SHARED_PASSWORDS
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.secrets import SecretReference
@@ -61,7 +63,8 @@ def find_rollback_spec(
 ) -> ServiceSpec:
     """Return the spec that undoes a service's last update.
 
-    If that update only rotated secrets, the secrets are rolled back too.
+    If that update only rotated secrets, the secrets are rolled back too. But a user's rollback of
+    one service keeps a database's password, which the database and its clients must share.
     is_manual:  a user has asked for it; the rollback of a failed update restores all variables.
     """
     previous = service.previous_spec
@@ -71,6 +74,9 @@ def find_rollback_spec(
     kept = with_current_secrets(view, service, previous)
     if is_manual:
         kept = with_current_variables(view, service, kept)
+        is_shared = would_split_passwords(view, service, previous.TaskTemplate)
+        if is_shared and not keeps_old_behavior(view, service.spec, SHARED_PASSWORDS):
+            return kept
     return previous if has_same_tasks(kept, service.spec) else kept
 
 

@@ -55,6 +55,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
     rules: StackRules
     operation: Operation
     request: StackDeployRequest
+    restores_secrets: bool | None
     before: Specs
     after: Specs
     changes: Sequence[StackChange]

@@ -1,17 +1,25 @@
-"""Name the changed passwords that a program may not adopt."""
+"""Name the changed passwords that a program may not adopt, and the replaced ones that return."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import product
 
 from manager.orchestrator.claims.core.hazards import serves_database
+from manager.orchestrator.core.kept_secrets import list_secret_references
+from manager.secrets.core.versions import find_superseded_version
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.checks.databases import is_init_variable
 from manager.stacks.core.remarks import Remark
 from manager.stacks.credentials.decision import describe_guess
 from manager.stacks.credentials.secrets import DATABASE_HINT, has_persistent_data
+from manager.state.objects.secret import Secret
+from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import list_services
 from skep.api.field_changes import get_variable_name, is_password_name
+from skep.api.types.deploys.hazards import HazardKind
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
+from skep.api.types.services import ServiceSpec
 
 
 def check_variables(comparison: Comparison) -> Iterator[Remark]:
@@ -39,3 +47,37 @@ def check_variables(comparison: Comparison) -> Iterator[Remark]:
                 "start, its data keeps the old password",
                 f"{DATABASE_HINT}, or leave the variable as it is",
             )
+
+
+def check_renamed_secrets(comparison: Comparison) -> Iterator[Remark]:
+    """Block a secret that takes the place of another in a service, with its replaced value.
+
+    Beside the other secret, that value is meant, as for a key that still verifies old sessions.
+    """
+    blocks = comparison.rules.stops_at_renamed_secrets and not comparison.restores_secrets
+    for old, new in comparison.iter_updates():
+        before, after = _map_own_secrets(comparison, old), _map_own_secrets(comparison, new)
+        for former, name in product(
+            sorted(before.keys() - after.keys()), sorted(after.keys() - before.keys())
+        ):
+            data = after[name].spec.Data
+            number = data and find_superseded_version(comparison.tx.secrets, before[former], data)
+            if number:
+                yield Remark.hazard(
+                    HazardKind.CREDENTIAL,
+                    f"secret {name}",
+                    f"it takes the place of {former}, but has that secret's replaced value of "
+                    f"version {number}, which may no longer be valid, or may have leaked",
+                    "give it the present value, or add --restore-secrets if the earlier value is "
+                    "right",
+                ).as_gated(blocks, "renamed", former, number)
+
+
+def _map_own_secrets(comparison: Comparison, spec: ServiceSpec) -> dict[str, Secret]:
+    """Return the stack's own secrets in a spec, by name. A plan must not reveal other values."""
+    secrets = (comparison.tx.secrets.get(r.SecretID) for r in list_secret_references(spec))
+    return {
+        get_original_name(secret): secret
+        for secret in secrets
+        if secret and secret.spec.Labels.get(NAMESPACE_LABEL) == comparison.stack
+    }

@@ -77,6 +77,7 @@ CHECKS: Final = (
     _Check(renames.check_new_stack, _DEPLOY, _When.VALID),
     _Check(mounts.check_mounts, _REVISION, _When.CHANGED),
     _Check(databases.check_files_and_accounts, _REVISION, _When.CHANGED),
+    _Check(credentials.check_renamed_secrets, _REVISION, _When.CHANGED),
     _Check(databases.check_kept_passwords, _REVISION, _When.CHANGED),
     _Check(backups.check_standby_copies, _REVISION, _When.CHANGED),
     _Check(databases.check_storage, _DEPLOY, _When.CHANGED),

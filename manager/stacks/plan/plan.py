@@ -71,6 +71,7 @@ def compare(
         rules=changeset.rules,
         operation=operation,
         request=request or StackDeployRequest(Spec=StackSpec(Name=stack)),
+        restores_secrets=changeset.restores_secrets,
         before={name: saved.spec for name, saved in before.snapshot.services.items()},
         after={name: saved.spec for name, saved in after.services.items()},
         changes=[

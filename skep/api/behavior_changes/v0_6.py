@@ -178,6 +178,12 @@ CARRIED_PASSWORDS: Final = _gated(
     "changes that secret too and updates its service after the database, or is refused",
     affects=services(predicates.has_database_recipe),
 )
+SHARED_PASSWORDS: Final = _gated(
+    "`docker service rollback` of a declared database or its client, after its password's rotation",
+    "gives that service the former password, which locks clients out",
+    "keeps the present password with a warning, if the stack's rollbacks keep secrets",
+    affects=services(predicates.has_database_recipe),
+)
 PASSWORD_COPIES: Final = _stack_default(
     "a plan that leaves a service with a declared database's former password",
     "stops only if the password changes, and is a whole value or stands in a URL",
@@ -185,6 +191,11 @@ PASSWORD_COPIES: Final = _stack_default(
 )
 KEPT_PASSWORDS: Final = _stack_default(
     "a plan that sets another password in the data of a removed database, as after `skep stack rm`",
+    "has a warning",
+    "has a blocking hazard",
+)
+RENAMED_SECRETS: Final = _stack_default(
+    "a plan that gives a service a secret's replaced value under another name, as by a rename",
     "has a warning",
     "has a blocking hazard",
 )
@@ -275,7 +286,7 @@ REGISTRY_TAGS: Final = BehaviorChange(
 )
 GUESSED_CREDENTIALS: Final = _stack_default(
     "a plan with a changed secret or password that no known database reads, or that declares a "
-    "database whose password the running clients already have",
+    "database whose password the running clients already have, or its lost recipe had set",
     "has a hazard",
     "has at most a note",
 )
@@ -385,6 +396,12 @@ FAILED_FIRST_DEPLOYS: Final = _gated(
     "`skep status`, after the first deploy of a stack other than a preview has failed",
     "warns of `deploy-rolled-back`",
     "reports it as an error, and so exits with 1",
+    affects=no_object,
+)
+LOST_LABELS: Final = _gated(
+    "`skep status`, after an update outside a deploy has removed a label such as a host name",
+    "prints advice",
+    "warns of `labels-lost` for a day",
     affects=no_object,
 )
 STATUS_OF_OUTAGES: Final = _stack_default(

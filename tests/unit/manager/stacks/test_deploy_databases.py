@@ -16,6 +16,7 @@ from manager.services.core.backup_settings import (
     select_settings,
 )
 from manager.services.create import create_service
+from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
@@ -278,6 +279,28 @@ def test_other_variable_of_a_shared_env_file_keeps_its_canary(shop):
     assert not rotate(shop, b"POSTGRES_PASSWORD=a\nDEBUG=1").Warnings
     shop.wait(30)
     assert list_states(shop) == [R.DONE, R.PAUSED]
+
+
+@pytest.mark.parametrize("name", ["db", "web"])
+@pytest.mark.parametrize(
+    ("level", "key"), [(CompatibilityLevel.V0_6, b"new"), (CompatibilityLevel.V0_5, b"old")]
+)
+def test_rollback_of_one_service_keeps_a_rotated_password(shop, name, level, key):
+    shop.set_level(level)
+    shop.deploy(release(b"old"))
+    rotate(shop, b"new")
+    shop.wait(60)
+    service = shop.get(name)
+
+    response = shop.call(roll_back_service(shop.env, service.id, service.meta.version_index))
+    shop.wait(60)
+
+    [reference] = shop.get(name).spec.TaskTemplate.ContainerSpec.Secrets
+    assert shop.view.secrets.require(reference.SecretID).spec.Data == key
+    if key == b"new":
+        assert "secret shop_key was not rolled back" in response.Warnings[0]
+        assert {*list_keys(shop, "db"), *list_keys(shop, "web")} == {b"new"}
+        assert shop.get(name).update_status.State == "rollback_completed"
 
 
 @pytest.mark.parametrize("key", [b"\n", b"a\0b", b"\xff"])
