@@ -43,6 +43,7 @@ from manager.orchestrator.core.spec_versions import (
     with_new_spec,
 )
 from manager.orchestrator.groups.core.scaling import check_end_is_meant
+from manager.reporting.finding import join_escaped_names
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
@@ -75,6 +76,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import get_level, is_change_disabled
 from manager.state.queries.database_versions import check_not_upgrading
+from manager.state.queries.lost_labels import find_lost_labels, get_deployed_snapshot
 from manager.state.queries.replication import has_group
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.rollouts import active_rollout
@@ -96,8 +98,10 @@ from skep.api.cluster_errors import (
     StaleVersion,
 )
 from skep.api.labels.check import normalize_labels
+from skep.api.labels.http_options import list_guards
 from skep.api.labels.table.rollouts import AUTO_ROLLBACK, ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import (
     ServiceMode,
     ServiceSpec,
@@ -173,6 +177,7 @@ async def update_service(
         update_warnings += list_update_warnings(tx, service, updated)
         update_warnings += _list_unwatched_warnings(service.spec, updated.spec)
         update_warnings += describe_omitted_guards(service.spec, updated.spec)
+        update_warnings += _list_lost_label_warnings(tx, service.spec, updated.spec)
         update_warnings += review_service_copies(tx, service.spec, updated.spec)
         update_warnings += review_service_backups(tx, service.spec, updated.spec)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
@@ -185,6 +190,18 @@ def _list_unwatched_warnings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     if not AUTO_ROLLBACK.read(new.Labels) or is_same_release(old, new):
         return []
     return [f"this update is not watched: only `skep stack deploy` follows {AUTO_ROLLBACK}"]
+
+
+def _list_lost_label_warnings(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    deployed = get_deployed_snapshot(tx, new.Labels.get(NAMESPACE_LABEL, ""))
+    lost = find_lost_labels(deployed, new) - find_lost_labels(deployed, old)
+    lost -= {guard.name for guard in list_guards(old.Labels)}  # each has its own warning
+    if not lost:
+        return []
+    return [
+        f"service {new.Name} loses {join_escaped_names(lost)}, which its stack's last deploy has "
+        "set: if that is not intended, run `skep deploy` (`docker stack deploy` ignores `x-skep`)"
+    ]
 
 
 def _restore_hidden_values(

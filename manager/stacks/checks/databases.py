@@ -22,9 +22,11 @@ from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.queries.database_versions import find_spec_version
 from manager.state.queries.databases import find_service_database
+from manager.state.queries.lost_labels import get_deployed_snapshot
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.replication import has_postgres_members
+from manager.state.queries.revisions import revisions_of
 from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.variables import hide_contents, read_content, read_variables
@@ -177,8 +179,11 @@ def _iter_database_hazards(
 
 
 def _list_unproven(comparison: Comparison, database: ServiceSpec, names: list[str]) -> list[str]:
-    """Return the passwords that no serving client has, so that the server may not accept them."""
+    """Return the passwords that no serving client has, and that no lost recipe had set."""
     tx = comparison.tx
+    known = _read_lost_recipe_passwords(comparison, database.Name)
+    values = read_variables(tx, hide_foreign_contents(comparison, database)) if known else {}
+    names = [name for name in names if name not in known or known[name] != values.get(name)]
     clients = [
         hide_foreign_contents(comparison, spec)
         for name, spec in comparison.before.items()
@@ -196,6 +201,21 @@ def _list_unproven(comparison: Comparison, database: ServiceSpec, names: list[st
         )
 
     return [name for name in names if not any(is_used_by(spec, name) for spec in clients)]
+
+
+def _read_lost_recipe_passwords(comparison: Comparison, name: str) -> dict[str, str]:
+    """Return the passwords that a recipe had set until an update outside a deploy removed it."""
+    tx = comparison.tx
+    saved = get_deployed_snapshot(tx, comparison.stack).services.get(name)
+    service = tx.services.find(name=name) if comparison.rules.warns_only_of_facts else None
+    if not (service and saved and list_managed_passwords(saved.spec)):
+        return {}
+    # The service's history also has the rotations since the deploy. It ends with this plan's spec.
+    specs = (revision.spec for revision in reversed(revisions_of(tx, service.id)[:-1]))
+    if (spec := next(filter(list_managed_passwords, specs), None)) is None:
+        return {}
+    values = read_variables(tx, hide_foreign_contents(comparison, spec))
+    return {key: values[key] for key in list_managed_passwords(spec) if values.get(key)}
 
 
 def hide_foreign_contents(comparison: Comparison, spec: ServiceSpec) -> ServiceSpec:

@@ -8,7 +8,7 @@ from typing import Final
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
-from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
+from manager.reporting.finding import FindingSubject, is_recent, join_names, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
 from manager.secrets.core.failed_versions import has_failed_with
 from manager.state.core.query import View
@@ -16,6 +16,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.lost_labels import find_lost_labels, get_deployed_snapshot
 from manager.state.queries.releases import name_deploy
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import (
@@ -36,6 +37,12 @@ from skep.api.behavior_changes.v0_6 import (
     FAILED_ROTATIONS,
     ONE_ROLLBACK_WARNING,
 )
+from skep.api.labels.table.backups import BACKUP_SCHEDULE
+from skep.api.labels.table.databases import DATABASE
+from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_HOST, HTTP_TARGET_PORT
+from skep.api.labels.table.http_options import HTTP_ALLOWED_ADDRESSES, HTTP_BASIC_AUTH
+from skep.api.labels.table.services import SCHEDULE, STATEFUL
+from skep.api.labels.table.standby_copies import STANDBY_INTERVAL
 from skep.api.reasons.updates import (
     DeployReason,
     UpdateReason,
@@ -49,6 +56,19 @@ from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import format_whole_seconds, from_api_time
 
 _ROLLBACK_REASONS: Final = ("rolling-back", "update-rolled-back", "rollout-aborted")
+# Without one of these, a route, a guard, a schedule or a protection of data ends unnoticed.
+_VITAL_LABELS: Final = (
+    HTTP_HOST,
+    HTTP_TARGET_PORT,
+    HTTP_CERTIFICATE,
+    HTTP_BASIC_AUTH,
+    HTTP_ALLOWED_ADDRESSES,
+    SCHEDULE,
+    DATABASE,
+    STATEFUL,
+    BACKUP_SCHEDULE,
+    STANDBY_INTERVAL,
+)
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
@@ -147,11 +167,31 @@ def _report_rollout(view: View, service: Service, rollout: Rollout) -> Finding:
 
 
 def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
-    """Report each stack whose last deploy is in progress or has failed."""
+    """Report each stack whose last deploy is in progress, has failed, or is partly undone."""
     revisions = sorted(view.stack_revisions.scan(), key=lambda revision: revision.number)
     for revision in {revision.stack: revision for revision in revisions}.values():
         if (finding := _report_deploy(view, revision, now_ns)) is not None:
             yield finding
+        yield from _check_lost_labels(view, revision.stack, now_ns)
+
+
+def _check_lost_labels(view: View, stack: str, now_ns: int) -> Iterator[Finding]:
+    """Report the vital labels that services have lost. It may be meant, so the warning expires."""
+    deployed = get_deployed_snapshot(view, stack)
+    for service in list_services(view, stack):
+        if not is_recent(service.meta.updated_ns, now_ns):
+            continue
+        name, lost = service.spec.Name, find_lost_labels(deployed, service.spec)
+        if not (keys := [label.name for label in _VITAL_LABELS if label.name in lost]):
+            continue
+        message = f"an update outside a deploy has removed {', '.join(keys)}"
+        rules = HTTP_HOST.read(deployed.services[name].spec.Labels)
+        if rules and HTTP_HOST.name in lost:
+            hosts = join_names([*{rule.name + rule.path for rule in rules}])
+            message = f"it no longer serves {hosts}: {message}"
+        remedy = "If that is not intended, deploy again; `docker stack deploy` ignores `x-skep`"
+        subject = FindingSubject("service", name)
+        yield subject.report(Level.WARNING, "labels-lost", message, "skep deploy", remedy)
 
 
 def _report_deploy(view: View, revision: StackRevision, now_ns: int) -> Finding | None:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.behavior_changes import v0_4, v0_5
+from skep.api.behavior_changes import v0_4, v0_5, v0_6
 from skep.api.behavior_changes.change import BehaviorChange
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.monitoring.overview import Finding, StatusAdvice
@@ -62,6 +62,7 @@ _GATES: Final[Mapping[tuple[str, Level], _Gate]] = {
     ("not-answering", Level.WARNING): _Gate(v0_5.UNREACHABLE_SERVICES),
     ("disk-hung", Level.ERROR): _Gate(v0_5.SLOW_DISKS),
     ("clock-offset", Level.ERROR): _Gate(v0_5.WRONG_LEADER_CLOCKS, Level.WARNING),
+    ("labels-lost", Level.WARNING): _Gate(v0_6.LOST_LABELS),
 }
 """By a finding's reason and level. A lowered finding passes the gate of its new level, too."""
 
