@@ -9,9 +9,14 @@ from msgspec import Struct
 
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.objects.node import NodeVolume
+from manager.state.queries.database_versions import find_spec_version
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.volume_ids import VolumeID
+from skep.api.labels.table.databases import DATABASE
+from skep.api.recipes.recipe import RECIPES
+from skep.api.recipes.versions import MajorVersion
 from skep.api.types.data.node_volumes import CLONED_COPY_KIND
+from skep.api.types.data.volume_operations import VolumeOperationPhase
 from skep.process.times import from_api_time
 
 
@@ -83,6 +88,37 @@ def list_moved_copies(state: State, volume: str, owner: str) -> list[MovedCopy]:
         and may_use_volume(state, owner, volume, copy.owner)
     ]
     return sorted(copies, key=lambda copy: (-copy.time_ns, copy.name))
+
+
+def explain_other_version(state: State, copy: NodeVolume) -> str:
+    """Return a warning if a copy's major version is not its database's; else "".
+
+    No copy records its version, so the evidence is the upgrades that the managers still list.
+    """
+    upgrades = [
+        (operation.stopped_ns, operation.upgrade.plan)
+        for operation in state.volume_operations.by(volume=copy.copy_of)
+        if operation.upgrade and operation.phase is VolumeOperationPhase.COMPLETED
+        if may_use_volume(state, operation.owner, copy.copy_of, copy.owner)
+    ]
+    if not upgrades:
+        return ""
+    upgrades.sort(key=lambda upgrade: upgrade[0])
+    # The other kinds can have data that is younger or older than the operation that kept them.
+    is_dated = CopyKind.MOVED.matches(copy.name) or CopyKind.REPLACED.matches(copy.name)
+    time_ns = _find_time_ns(state, copy)
+    later = [plan for stopped_ns, plan in upgrades if is_dated and stopped_ns >= time_ns]
+    plan = later[0] if later else upgrades[-1][1]
+    version = plan.old_version if later else plan.new_version
+    service = state.services.find(name=plan.service)
+    recipe = service and RECIPES.get(DATABASE.read(service.spec.Labels))
+    present = find_spec_version(state, recipe, service.spec) if service and recipe else None
+    if present is None or not present.differs_from(MajorVersion((version,))):
+        return ""
+    return (
+        f"{copy.name} {'has' if later else 'may have'} the files of PostgreSQL {version}, on which "
+        f"{plan.service} cannot start until you deploy that version in place of {present}"
+    )
 
 
 def _find_time_ns(state: State, copy: NodeVolume) -> int:

@@ -179,6 +179,13 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         return [volume.name for volume in self.restore.volumes]
 
     @property
+    def noun(self) -> str:
+        """The user's word for it. An upgrade and a data copy are stored as restores."""
+        if self.upgrade is not None:
+            return UPGRADE
+        return self.kind.value if self.origin is None else "copy"
+
+    @property
     def title(self) -> str:
         """A name for messages, such as `move of shop_rows`."""
         is_upkeep = self.kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)

@@ -31,6 +31,7 @@ from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.replication import is_replication_group
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
+from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.errors import Conflict
 from skep.api.labels.table.services import MOVE_FLUSH
 from skep.api.types.data.node_volumes import VolumeStorage
@@ -166,6 +167,9 @@ def _check_source(state: State, location: DataLocation, group: DataGroup) -> Non
     for task in filter(is_live_task, state.tasks.by(node=node.id)):
         used = {mount.name for mount in list_task_mounts(task)} & {*group.sources}
         if used and get_task_consumer(state, task) is None:
+            # An operation's own task follows no claim either, but it ends with the operation.
+            if task.one_off and (other := state.volume_operations.get(task.one_off.operation_id)):
+                raise VolumeBusy(other)
             raise MoveRefused(
                 name,
                 f"{task.service_name} mounts {min(used)}, and would not follow it: that service is "

@@ -223,11 +223,11 @@ def may_cancel(state: State, operation: VolumeOperation) -> bool:
 def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOperation:
     """Ask the runner to fail an operation. Errors: Conflict if it is too late."""
     if not operation.is_active:
-        raise Conflict(f"the {operation.kind} has already ended: {operation.message}")
+        raise Conflict(f"the {operation.noun} has already ended: {operation.message}")
     if not may_cancel(state, operation):
         raise Conflict(
             f"{get_node_name(state, operation.target_node_id)} is already switching to the new "
-            f"data: wait for the {operation.kind} to end"
+            f"data: wait for the {operation.noun} to end"
         )
     return replace(operation, is_cancelled=True)
 

@@ -190,7 +190,11 @@ def _assess_slot(
         return StartProgress()
     if failed:
         has_failed = len(failed) >= _MAX_FAILURES or is_finished(last, now_ns)
-        return StartProgress(f"{name} has failed: {failed[-1].status.Err}", has_failed)
+        reason = f"{name} has failed: {failed[-1].status.Err}"
+        # A rollback deletes a task that is not restarted, and with it the log.
+        if len(failed) >= _MAX_FAILURES and failed[-1].status.State is TaskState.FAILED:
+            reason += f" (see `skep service logs --tail 20 {failed[-1].id}`)"
+        return StartProgress(reason, has_failed)
     if last.status.State is TaskState.COMPLETE:
         return StartProgress("" if is_finished(last, now_ns) else f"{name} has exited")
     if (error := last.status.Err) and TaskReason.WAITS not in last.reasons:

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.core.copies import explain_other_version
 from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node, map_architectures
@@ -92,6 +93,8 @@ def plan_restore(
     members, warnings = choose_members(
         tx, rights, request, snapshots, is_replicated=replica is not None
     )
+    versions = (explain_other_version(tx, member.copy) for member in members if member.copy)
+    warnings = [*warnings, *filter(None, versions)]
     if replica is not None:
         plan = plan_group_restore(tx, request, replica, members, operation_id)
         return replace(plan, Warnings=[*warnings, *plan.Warnings])

@@ -8,7 +8,12 @@ from functools import partial
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.data.core.copies import MovedCopy, get_operation_prefix, list_moved_copies
+from manager.data.core.copies import (
+    MovedCopy,
+    explain_other_version,
+    get_operation_prefix,
+    list_moved_copies,
+)
 from manager.data.core.groups import DataGroup, list_written_together
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node, map_architectures
@@ -33,7 +38,7 @@ from manager.data.restores.core.volumes import check_no_other_users, define_volu
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
 from manager.orchestrator.claims.core.member_data import check_not_dissolving
 from manager.state.core.transaction import Transaction
-from manager.state.objects.node import Node
+from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import Restore, RestoredVolume, RestorePoint
 from manager.state.queries.compatibility import is_change_disabled
@@ -281,7 +286,8 @@ def _choose_source(
         plan.Warnings.extend(warnings)
         return define_volume(state, source, owner, group, stored), None
     elif _is_needed(group, source):
-        plan.Problems.append(f"{lack}; {_suggest_without(group, source)}")
+        outdated = _offer_outdated_copy(state, group, source, owner)
+        plan.Problems.append("; ".join([lack, *outdated, _suggest_without(group, source)]))
     else:
         plan.Warnings.append(
             f"{source} is not restored, because no service is left to load its dump: if you need "
@@ -304,6 +310,22 @@ def _describe_newer_backup(state: State, source: str, owner: str, offer: Standby
 def _can_stay_behind(group: DataGroup) -> bool:
     """Return whether a group is one unused volume, whose home keeps a later service waiting."""
     return not group.slots and bool(group.claims) and len(group.sources) == 1
+
+
+def _offer_outdated_copy(state: State, group: DataGroup, source: str, owner: str) -> list[str]:
+    """Return clauses on a move's copy that only the user may choose, since it undoes a restore."""
+    replaced_ns = _get_point(group, source).copies_ns
+    for copy in list_moved_copies(state, source, owner):
+        if copy.time_ns <= replaced_ns and copy.node_id != group.node_id:
+            offer = (
+                f"a move has left {copy.name} on {get_node_name(state, copy.node_id)}, with data "
+                f"from {format_whole_seconds(copy.time_ns)} that a restore or an upgrade has since "
+                f"replaced: `skep volume restore {source} --from-copy {copy.name} --replace` "
+                "restores that copy"
+            )
+            stored = state.node_volumes.require(node_volume_id(copy.node_id, copy.name))
+            return [offer, *filter(None, [explain_other_version(state, stored)])]
+    return []
 
 
 def _suggest_without(group: DataGroup, source: str) -> str:

@@ -40,7 +40,7 @@ def check_data(view: View, now_ns: int) -> Iterator[Finding]:
     for operation in view.volume_operations:
         reason = _PROGRESS_REASONS.get(operation.kind)
         if reason and operation.volumes and operation.is_active and not is_stuck(operation, now_ns):
-            message = f"the {operation.kind} is {operation.phase}"
+            message = f"the {operation.noun} is {operation.phase}"
             message += f": {operation.message}" if operation.message else ""
             subject = get_subject(operation.volumes[0], operation.owner)
             yield subject.report(Level.PROGRESS, reason, message, "skep volume operations")

@@ -174,7 +174,7 @@ def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
 
 
 def _report_stuck(operation: VolumeOperation) -> Finding:
-    message = f"its {operation.kind} has kept its tasks stopped since "
+    message = f"its {operation.noun} has kept its tasks stopped since "
     message += format_whole_seconds(operation.stopped_ns)
     message += f": {hide_in_text(operation.message)}" if operation.message else ""
     # After the switch, a cancel may start the tasks on a mix of old and new data.

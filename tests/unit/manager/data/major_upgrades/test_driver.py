@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from manager.data.moves.start import move_volumes
+from manager.data.status.core.findings import check_data
 from manager.dispatcher.core.assign import get_task_access
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.status import inspect_stack
@@ -12,11 +14,14 @@ from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.access.principal import SYSTEM
 from skep.api.recipes.inventory import NOT_COMPARED
 from skep.api.types.cluster.assignments import Confinement
+from skep.api.types.data.volume_operations import MoveRequest
 from skep.api.types.data.volume_steps import InstallVolume, StageDump
 from skep.api.types.deploys.stacks import DeployState as S
 from skep.api.types.deploys.stacks import StackDeployRequest
 from tests.stateful.specs import with_container
 from tests.unit.manager.data.major_upgrades.world import LOAD_S, members, single
+from tests.unit.manager.data.restores.copies import keep_copy
+from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app
 from tests.unit.manager.stacks.databases import rotate
 from tests.unit.manager.stacks.harness import BROKEN, stack
@@ -92,6 +97,66 @@ def test_server_that_is_unhealthy_in_the_rehearsal_stops_nothing(world, database
 
     assert (world.settle(), world.operation.stopped_ns) == (S.ROLLED_BACK, 0)
     assert "starting the new server" in world.revision.Reason
+
+
+def test_move_during_an_upgrade_is_refused_for_that_upgrade(world):
+    world.install(single(17))
+    world.start_upgrade(single(18))
+    wait_for_last_load(world)
+
+    with pytest.raises(VolumeBusy, match="the upgrade of shop_db is in progress"):
+        world.call(move_volumes(world.env, MoveRequest(Volumes=["shop_rows"])))
+
+
+def test_status_does_not_call_an_upgrade_a_restore(world):
+    world.install(single(17))
+    world.start_upgrade(single(18))
+    wait_for_last_load(world)
+
+    [finding] = check_data(world.view, world.env.store.now_ns())
+
+    assert finding.Message.startswith("the upgrade is finishing")
+
+
+def test_recovery_names_the_copy_from_before_an_upgrade_with_its_version(world):
+    world.install(single(17))
+    home, _ = world.find_server()
+    keep_copy(world, find_other(home), "shop_rows", age_h=1)
+    world.upgrade(single(18))
+    world.lose(home)
+
+    problems = world.start_recovery(home, DryRun=True, UseCopies=True).Groups[0].Problems
+    [problem] = [text for text in problems if text.startswith("the volume shop_rows ")]
+
+    assert "skep volume restore shop_rows --from-copy shop_rows.moved-k3x9q2mw" in problem
+    assert "has the files of PostgreSQL 17" in problem
+
+
+@pytest.mark.parametrize("is_older", [True, False])
+def test_restore_of_a_copy_from_before_an_upgrade_warns_of_its_version(world, is_older):
+    world.install(single(17))
+    home, _ = world.find_server()
+    world.upgrade(single(18))
+    keep_copy(world, home, "shop_rows", age_h=int(is_older))
+    [replaced] = [name for name in world.agents[home].disk.volumes if ".replaced-" in name]
+
+    def is_warned(copy):
+        plan = world.start_restore("shop_rows", Copy=copy, Replace=True, DryRun=True)
+        return any("has the files of PostgreSQL 17" in warning for warning in plan.Warnings)
+
+    assert (is_warned("shop_rows.moved-k3x9q2mw"), is_warned(replaced)) == (is_older, True)
+
+
+def test_restore_of_a_later_copy_under_the_former_version_warns(world):
+    world.install(single(17))
+    home, _ = world.find_server()
+    world.upgrade(single(18))
+    keep_copy(world, home, "shop_rows", kind="lost")
+    world.update("db", world.operation.upgrade.old.spec)
+
+    plan = world.start_restore("shop_rows", Copy="shop_rows.lost-k3x9q2mw", Replace=True)
+
+    assert any("may have the files of PostgreSQL 18" in warning for warning in plan.Warnings)
 
 
 def reject_tasks(world):

@@ -71,6 +71,8 @@ def test_service_returns_to_its_old_data(world, condition):
 
     assert operation.phase is Phase.FAILED
     assert operation.message.endswith(f"; the old data is back on host-{home}")
+    task_id = operation.message.partition("`skep service logs --tail 20 ")[2].partition("`")[0]
+    assert bool(task_id) == (task_id in world.view.tasks) == (condition is RestartCondition.ANY)
     assert (world.read(home), list_running_nodes(world, "db")) == (OLD | FAILED, [home])
     assert [".failed-" in note for note in operation.notes] == [True, True]
 
