@@ -398,10 +398,10 @@ FAILED_FIRST_DEPLOYS: Final = _gated(
     "reports it as an error, and so exits with 1",
     affects=no_object,
 )
-LOST_LABELS: Final = _gated(
-    "`skep status`, after an update outside a deploy has removed a label such as a host name",
+UNDONE_DEPLOYS: Final = _gated(
+    "`skep status`, after a change outside a deploy has removed a dependency, or a vital label",
     "prints advice",
-    "warns of `labels-lost` for a day",
+    "warns of `dependency-removed`, or for a day of `labels-lost`",
     affects=no_object,
 )
 STATUS_OF_OUTAGES: Final = _stack_default(

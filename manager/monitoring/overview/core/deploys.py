@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
+from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
 from manager.reporting.finding import FindingSubject, is_recent, join_names, suggest_ps_command
 from manager.rollouts.core.waits import describe_wait
 from manager.secrets.core.failed_versions import has_failed_with
+from manager.stacks.core.members import is_server
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
@@ -173,6 +175,7 @@ def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
         if (finding := _report_deploy(view, revision, now_ns)) is not None:
             yield finding
         yield from _check_lost_labels(view, revision.stack, now_ns)
+        yield from _check_removed_dependencies(view, revision.stack)
 
 
 def _check_lost_labels(view: View, stack: str, now_ns: int) -> Iterator[Finding]:
@@ -192,6 +195,24 @@ def _check_lost_labels(view: View, stack: str, now_ns: int) -> Iterator[Finding]
         remedy = "If that is not intended, deploy again; `docker stack deploy` ignores `x-skep`"
         subject = FindingSubject("service", name)
         yield subject.report(Level.WARNING, "labels-lost", message, "skep deploy", remedy)
+
+
+def _check_removed_dependencies(view: View, stack: str) -> Iterator[Finding]:
+    """Report the services that need a deployed server which is gone. Other removals are meant."""
+    deployed, services = get_deployed_snapshot(view, stack).services, list_services(view, stack)
+    removed = deployed.keys() - {service.spec.Name for service in services}
+    removed = {name for name in removed if is_server(deployed[name].spec)}
+    for spec in (service.spec for service in services if removed and is_server(service.spec)):
+        missing = [
+            name
+            for dependency in parse_dependencies(spec)
+            if find_service(view, spec, dependency.name) is None
+            for name in removed & {dependency.name, f"{stack}_{dependency.name}"}
+        ]
+        if missing:
+            message = f"it depends on {join_names(missing)}, which was removed outside a deploy"
+            subject = FindingSubject("service", spec.Name)
+            yield subject.report(Level.WARNING, "dependency-removed", message, "skep deploy")
 
 
 def _report_deploy(view: View, revision: StackRevision, now_ns: int) -> Finding | None:

@@ -62,7 +62,8 @@ _GATES: Final[Mapping[tuple[str, Level], _Gate]] = {
     ("not-answering", Level.WARNING): _Gate(v0_5.UNREACHABLE_SERVICES),
     ("disk-hung", Level.ERROR): _Gate(v0_5.SLOW_DISKS),
     ("clock-offset", Level.ERROR): _Gate(v0_5.WRONG_LEADER_CLOCKS, Level.WARNING),
-    ("labels-lost", Level.WARNING): _Gate(v0_6.LOST_LABELS),
+    ("labels-lost", Level.WARNING): _Gate(v0_6.UNDONE_DEPLOYS),
+    ("dependency-removed", Level.WARNING): _Gate(v0_6.UNDONE_DEPLOYS),
 }
 """By a finding's reason and level. A lowered finding passes the gate of its new level, too."""
 

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.deploys import check_stacks
 from manager.monitoring.overview.core.gates import apply_gates
+from manager.services.remove import remove_service
 from manager.services.update import update_service
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import VolumeOptions
@@ -124,3 +125,18 @@ def test_recipe_that_a_deploy_has_removed_stops_at_its_return(shop):
     assert shop.deploy(spec, Accept=shop.list_stops(spec)) is DeployState.DEPLOYED
 
     assert len(shop.list_stops(without_client(b"old"))) == 1
+
+
+def test_status_reports_a_removed_service_only_while_another_depends_on_it(shop):
+    spec = stack(service("db"), service("cache"), service("web", labels={"skep.depends_on": "db"}))
+    shop.deploy(spec)
+    for name in ("db", "cache"):
+        shop.call(remove_service(shop.env, shop.get(name).id))
+    shop.wait(30)
+
+    [finding] = list_findings(shop)
+    assert (finding.Reason, finding.Name) == ("dependency-removed", "shop_web")
+    assert finding.Message.startswith("it depends on shop_db, which was removed outside a deploy")
+    assert isinstance(apply_gates(finding, CompatibilityLevel.V0_5), StatusAdvice)
+    assert shop.deploy(spec) is DeployState.DEPLOYED
+    assert list_findings(shop) == []
