@@ -13,7 +13,7 @@ VALID_HEADER: Final = r"[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n"
 
 _UNUSUAL_NAME: Final = "forwarded|x[-_]forwarded|x[-_]real|upgrade:|expect:|transfer-encoding:"
 _HEADERS: Final = rf"\A(?:(?!{_UNUSUAL_NAME}){VALID_HEADER}|(?!))*+\r\n\z"
-_URL: Final = r"\A(?=/)(?:/[A-Za-z0-9_~-][A-Za-z0-9._~-]*+)*+/?(?:\?[^#]*+)?\z"
+_URL: Final = r"\A(?=/)(?:/[A-Za-z0-9_~-][A-Za-z0-9._~-]*+|(?!))*+/?(?:\?[^#]*+)?\z"
 
 # If a fetch, a match or the assignment fails, no rule is skipped.
 RULE: Final = rf"""
