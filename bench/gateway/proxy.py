@@ -358,8 +358,8 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                         "retries": _route("retries", repeats=True),
                     }
                 )
-                # The starts below block the loop. A probe that times out meanwhile selects HTTP/2.
-                await asyncio.sleep(1)
+                await asyncio.sleep(
+                    1
                 (worker,) = await api.list_worker_pids()
                 plain = _start_plain(stack, directory, has_log=False)
                 plain_with_log = _start_plain(stack, directory, has_log=True)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -90,11 +91,18 @@ class Prober:
 
 async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
     """Return False if a task speaks only HTTP/2. Errors: OSError if it is unreachable."""
-    with contextlib.suppress(TimeoutError):
-        if (await _send_request(namespace, address, port, _HTTP1_REQUEST)).startswith(b"HTTP/"):
-            return True
+    send = partial(_send_request, namespace, address, port)
+
+    async def answers_http1() -> bool:
+        with contextlib.suppress(TimeoutError):  # some HTTP/2 servers ignore other requests
+            return (await send(_HTTP1_REQUEST)).startswith(b"HTTP/")
+        return False
+
     # An HTTP/2 server responds with a SETTINGS frame. The fourth byte of a frame is its type.
-    return (await _send_request(namespace, address, port, _HTTP2_PREFACE))[3:4] != _SETTINGS_FRAME
+    if await answers_http1() or (await send(_HTTP2_PREFACE))[3:4] != _SETTINGS_FRAME:
+        return True
+    # A task that speaks both may have been starting during the first request.
+    return await answers_http1()
 
 
 async def _send_request(namespace: Path, address: str, port: int, request: bytes) -> bytes:

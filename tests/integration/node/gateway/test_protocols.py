@@ -14,6 +14,8 @@ import pytest
 from aiohttp import ClientError
 from h2 import events
 
+from engine.gateway.core.haproxy.slots import RouteSlot
+from engine.gateway.haproxy.probes import Prober
 from skep.api.types.networking.gateway import (
     HostRule,
     RequestCount,
@@ -141,6 +143,30 @@ async def test_http2_only_task_is_served_alongside_http1_tasks(harness: GatewayH
         await harness.serve("a")
         await harness.wait_until_drained()
         await harness.proxy.stop()
+
+
+@pytest.mark.parametrize("is_silent", [True, False], ids=["silent", "closing"])
+async def test_task_with_both_protocols_gets_http1_after_a_slow_start(
+    harness: GatewayHarness, is_silent: bool
+) -> None:
+    requests, results = [], asyncio.Queue()
+
+    async def serve_both(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer):
+            requests.append(await reader.read(1000))
+            if requests[-1].startswith(b"PRI"):
+                writer.write(b"\0\0\0\4\0\0\0\0\0")  # an empty SETTINGS frame
+            elif len(requests) > 1:
+                writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+            elif is_silent:
+                await reader.read()
+
+    prober = Prober(harness.clock, lambda *result: results.put(result))
+    async with await asyncio.start_server(serve_both, harness.address_of("both"), TASK_PORT):
+        prober.probe(harness.namespace, RouteSlot(number=1, route=harness.route("both")))
+
+        assert await results.get() == (1, "both", True)
+        await prober.stop()
 
 
 async def test_grpc_web_and_h2c_upgrades_reach_tasks_as_plain_http1(
