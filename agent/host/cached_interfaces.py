@@ -5,16 +5,14 @@ from __future__ import annotations
 import socket
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 from agent.host import interfaces
 from agent.host.core.addresses import Interface
-from engine.networks.adapters.netlink_watch import NetlinkWatch
+from engine.networks.adapters.netlink_watch import INTERFACE_GROUPS, NetlinkWatch
 from skep.api.types.cluster_networks import HostNetworks
 
 T = TypeVar("T")
-
-_GROUPS: Final = 1, 5, 9, 7, 11  # rtnetlink's links, then IPv4 and IPv6 addresses and routes
 
 
 class CachedInterfaces:
@@ -59,7 +57,7 @@ class CachedInterfaces:
         try:
             if self._watch is not None:
                 return bool(self._watch.read())
-            self._watch = NetlinkWatch(socket.NETLINK_ROUTE, _GROUPS)
+            self._watch = NetlinkWatch(socket.NETLINK_ROUTE, INTERFACE_GROUPS)
         except OSError:
             self.close()
         return True

@@ -15,13 +15,16 @@ from contextlib import suppress
 from engine.keeper.keeper import Keeper, StateKind
 from engine.networks.adapters import netlink
 from engine.networks.adapters.netlink_attributes import IFINFOMSG, parse_attributes
-from engine.networks.adapters.netlink_watch import OVERFLOW, NetlinkWatch, Notification
+from engine.networks.adapters.netlink_watch import (
+    INTERFACE_GROUPS,
+    OVERFLOW,
+    NetlinkWatch,
+    Notification,
+)
 from engine.overlay.adapters.netlink_xfrm import NETLINK_XFRM
 from skep.api.types.networking.wireguard import WIREGUARD_BLOCK
 
-# The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings,
-# then IPv4 rules.
-_ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25, 8
+_ROUTE_GROUPS = *INTERFACE_GROUPS, 24, 25, 8  # also IPv4 and IPv6 netconf settings, and IPv4 rules
 _XFRM_GROUPS = 3, 4  # states and policies
 _NEW_NETCONF = 80
 _NETCONF_INDEX, _ALL_INTERFACES = 1, struct.pack("=i", -1)

@@ -15,6 +15,9 @@ from typing import NamedTuple
 
 from engine.networks.adapters.socket_options import attach_filter, set_buffer_size
 
+INTERFACE_GROUPS = 1, 5, 9, 7, 11
+"""The rtnetlink multicast groups of links, and of IPv4 and IPv6 addresses and routes."""
+
 _HEADER = struct.Struct("=IHHII")  # struct nlmsghdr
 _KIND_OFFSET, _SENDER_OFFSET = 4, 12
 _QUEUE_BYTES = 2 << 20

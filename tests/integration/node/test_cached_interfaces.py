@@ -8,6 +8,7 @@ import pytest
 
 from agent.host import interfaces
 from agent.host.cached_interfaces import CachedInterfaces
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -53,7 +54,8 @@ async def test_each_change_shows_in_the_next_reading(cached):
 
 
 async def test_unchanged_machine_is_not_read_again(cached):
-    # The kernel may still announce the state of the new link.
-    readings = [await cached.list_addresses() for _ in range(20)]
+    async def is_read_once():
+        first = await cached.list_addresses()
+        return all([await cached.list_addresses() is first for _ in range(20)])
 
-    assert len(set(map(id, readings))) < len(readings)
+    await until(is_read_once)  # the kernel may still announce the state of the new link
