@@ -13,13 +13,10 @@ from msgspec.structs import replace
 from manager.data.core.groups import DataGroup, find_group, index_slots
 from manager.data.core.locations import DataLocation, may_list
 from manager.data.repositories.core.access import Repository
+from manager.data.restores.core.lost_data import list_node_data
 from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone, select_nodes
-from manager.data.restores.core.recovery import (
-    GroupRequest,
-    list_node_data,
-    list_wanted_volumes,
-    plan_group,
-)
+from manager.data.restores.core.recovery import plan_group
+from manager.data.restores.core.recovery_request import GroupRequest, list_wanted_volumes
 from manager.data.restores.core.snapshots import StoredSnapshot
 from manager.data.restores.core.standby import is_newest_data
 from manager.data.restores.core.start import describe_restore

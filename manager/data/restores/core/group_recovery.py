@@ -21,7 +21,8 @@ from manager.data.restores.core.group_start import (
     to_data_group,
 )
 from manager.data.restores.core.lost_nodes import is_gone
-from manager.data.restores.core.recovery import GroupRequest, choose_backup
+from manager.data.restores.core.recovery_request import GroupRequest
+from manager.data.restores.core.recovery_sources import choose_backup
 from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.architectures import select_member_nodes

@@ -12,7 +12,8 @@ from manager.data.core.standby_plans import StandbyPlan, list_standby_plans
 from manager.data.operations.core.machine import build_kept_name, find_conflict
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.progress import get_restore, update_volume
-from manager.data.restores.core.recovery import GroupRequest, plan_group
+from manager.data.restores.core.recovery import plan_group
+from manager.data.restores.core.recovery_request import GroupRequest
 from manager.data.restores.core.standby import StandbyOffer, list_usable_copies
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.placement import get_hostname
