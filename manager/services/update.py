@@ -19,8 +19,9 @@ from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.older_nodes import admit_for_older_nodes
 from manager.gateway.core.option_admission import (
     admit_guards,
-    describe_omitted_guards,
-    describe_removed_guards,
+    describe_hazards,
+    list_guard_hazards,
+    list_port_hazards,
 )
 from manager.gateway.core.warnings import (
     iter_canary_weight_warnings,
@@ -176,7 +177,7 @@ async def update_service(
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
         update_warnings += _list_unwatched_warnings(service.spec, updated.spec)
-        update_warnings += describe_omitted_guards(service.spec, updated.spec)
+        update_warnings += describe_hazards(list_port_hazards(service.spec, updated.spec))
         update_warnings += _list_lost_label_warnings(tx, service.spec, updated.spec)
         update_warnings += review_service_copies(tx, service.spec, updated.spec)
         update_warnings += review_service_backups(tx, service.spec, updated.spec)
@@ -193,15 +194,16 @@ def _list_unwatched_warnings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
 
 
 def _list_lost_label_warnings(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Name the guards and deployed labels that an update omits. `maintenance=false` is meant."""
     deployed = get_deployed_snapshot(tx, new.Labels.get(NAMESPACE_LABEL, ""))
     lost = find_lost_labels(deployed, new) - find_lost_labels(deployed, old)
-    lost -= {guard.name for guard in list_guards(old.Labels)}  # each has its own warning
-    if not lost:
-        return []
-    return [
-        f"service {new.Name} loses {join_escaped_names(lost)}, which its stack's last deploy has "
-        "set: if that is not intended, run `skep deploy` (`docker stack deploy` ignores `x-skep`)"
-    ]
+    guards = {guard.name for guard in list_guards(old.Labels) if not guard.is_set(new.Labels)}
+    message = f"service {new.Name} loses {join_escaped_names(lost | guards)}"
+    if guards:
+        message += f", and admits the clients that {join_escaped_names(guards)} kept out"
+    remedy = "run `skep deploy` (`docker stack deploy` ignores `x-skep`)"
+    remedy = remedy if lost >= guards else "set each label again"
+    return [f"{message}: if that is not intended, {remedy}"] if lost or guards else []
 
 
 def _restore_hidden_values(
@@ -329,7 +331,7 @@ async def roll_back_service(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
         secret_warnings = describe_kept_secrets(tx, service.previous_spec, previous)
-        guard_warnings = describe_removed_guards(service.spec, previous)
+        guard_warnings = describe_hazards(list_guard_hazards(service.spec, previous))
         return build_rollback_response(
             tx, service.id, [*guard_warnings, *secret_warnings, *image.record(tx, service.id)]
         )

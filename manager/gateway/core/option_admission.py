@@ -6,10 +6,8 @@ together with any setting that lets outside clients reach the HTTP port without 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Any, Final
-
-from msgspec.structs import replace
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
 from manager.gateway.core.maintenance import load_page
 from manager.gateway.core.offline_nodes import list_guard_warnings
@@ -20,7 +18,6 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import check_guards, find_host_port, is_http, list_ports
 from skep.api.labels.http import http_settings
 from skep.api.labels.http_options import list_guards, parse_redirects, parse_response_headers
-from skep.api.labels.row import Label
 from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT, HTTP_TRUSTED_PROXIES
 from skep.api.labels.table.http_options import HTTP_BASIC_AUTH, HTTP_MAINTENANCE
 from skep.api.labels.tasks import has_same_tasks
@@ -87,12 +84,18 @@ def list_guard_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
             ),
             Remedy=f"if that is not intended, set the label {label} again",
         )
-        for label in _list_removed_guards(old, new)
+        for label in list_guards(old.Labels)
+        if label not in list_guards(new.Labels)
     ]
+    return hazards + list_port_hazards(old, new)
+
+
+def list_port_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
+    """Return a hazard for each published port that the remaining guards no longer cover."""
     if not (list_guards(old.Labels) and list_guards(new.Labels)):
-        return hazards
+        return []
     guarded = {_get_published(port) for port in list_ports(old) if is_http(old, port)}
-    return hazards + [
+    return [
         Hazard(
             Kind=HazardKind.ACCESS,
             Object=f"service {new.Name}",
@@ -104,27 +107,13 @@ def list_guard_hazards(old: ServiceSpec, new: ServiceSpec) -> list[Hazard]:
     ]
 
 
-def describe_removed_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Return the hazards of `list_guard_hazards` as warnings, for commands that have no plan."""
-    return [f"{h.Object}: {h.Message}: {h.Remedy}" for h in list_guard_hazards(old, new)]
-
-
-def describe_omitted_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Return the warnings of an update, such as that of `docker stack deploy`, that loses guards.
-
-    A spec with `maintenance=false` ends the maintenance on purpose.
-    """
-    if HTTP_MAINTENANCE.is_set(new.Labels) and not HTTP_MAINTENANCE.read(new.Labels):
-        old = replace(old, Labels=old.Labels | {HTTP_MAINTENANCE.name: "false"})
-    return describe_removed_guards(old, new)
+def describe_hazards(hazards: Iterable[Hazard]) -> list[str]:
+    """Return hazards as warnings, for commands that have no plan."""
+    return [f"{hazard.Object}: {hazard.Message}: {hazard.Remedy}" for hazard in hazards]
 
 
 def _get_published(port: PortConfig) -> str:
     return f"{port.PublishedPort or port.TargetPort}/{port.Protocol or 'tcp'}"
-
-
-def _list_removed_guards(old: ServiceSpec, new: ServiceSpec) -> list[Label[Any]]:
-    return [label for label in list_guards(old.Labels) if label not in list_guards(new.Labels)]
 
 
 def _find_error(

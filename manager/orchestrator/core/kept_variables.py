@@ -21,11 +21,11 @@ from manager.state.core.value_digests import compute_digest
 from manager.state.objects.service import Service
 from manager.state.objects.stack import FormerCredential, StackRevision
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.queries.stacks import has_stack_default, list_revisions, list_services
+from manager.state.queries.stacks import has_stack_default, list_deployed, list_services
 from skep.api.behavior_changes.v0_5 import KEPT_VARIABLES
 from skep.api.credential_values import list_credentials, locate_credentials
 from skep.api.types.container_spec import ContainerSpec
-from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
 
 MAX_FORMER_CREDENTIALS: Final = 500
@@ -100,9 +100,7 @@ class CredentialHistory:
         self.present = present
         self._stack = stack
         self._variables = {name: map_variables(spec) for name, spec in present.items()}
-        self._revisions = [
-            r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED
-        ]
+        self._revisions = list_deployed(view, stack)
         self._earlier = [*earlier, *(spec for r in self._revisions for spec in _list_specs(r))]
 
     def list_origins(self, credential: str) -> list[tuple[str, str]]:

@@ -18,7 +18,14 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_versions import T, get_original_name, list_older_versions
-from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
+from manager.state.queries.stacks import (
+    find_deployed,
+    find_latest,
+    get_defaults,
+    list_deployed,
+    list_revisions,
+    list_services,
+)
 from manager.upgrades.core.features import REVISION_NOTES
 from skep.api.errors import InvalidArgument
 from skep.api.types.deploys.stacks import (
@@ -59,14 +66,13 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
 
 def list_deployed_commits(view: View | Transaction, stack: str) -> list[str]:
     """Return the commits of a stack's deployed revisions, oldest first."""
-    deployed = (r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED)
-    return [r.commit.removesuffix(DIRTY_SUFFIX) for r in deployed if r.commit]
+    return [r.commit.removesuffix(DIRTY_SUFFIX) for r in list_deployed(view, stack) if r.commit]
 
 
 def list_known_commits(view: View | Transaction, stack: str) -> list[str]:
     """As `list_deployed_commits`, but with the commits whose deploys have changed nothing."""
     commits = []
-    for revision in (r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED):
+    for revision in list_deployed(view, stack):
         is_listed = revision.commit in ("", *revision.image_commits)
         commits += (
             revision.image_commits if is_listed else [revision.commit, *revision.image_commits]
@@ -94,12 +100,12 @@ def find_matching_revision(
 
     Scaling, secret rotations and label changes do not count as drift.
     """
-    deployed = [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
-    saved = deployed[-1].snapshot.services if deployed else {}
+    deployed = find_deployed(view, stack)
+    saved = deployed.snapshot.services if deployed else {}
     if not saved or saved.keys() != current.services.keys():
         return None
     is_same = all(is_same_release(saved[name].spec, current.services[name].spec) for name in saved)
-    return deployed[-1] if is_same else None
+    return deployed if is_same else None
 
 
 def find_origin_revision(view: View, stack: str, service: Service) -> StackRevision | None:
@@ -240,9 +246,3 @@ def _record_image_commit(tx: Transaction, stack: str, request: StackDeployReques
     commits.insert(len(commits) - is_late, commit)
     if commits != latest.image_commits:
         tx.stack_revisions.update(replace(latest, image_commits=commits[-_MAX_IMAGE_COMMITS:]))
-
-
-def get_deployed_number(view: View | Transaction, stack: str) -> int:
-    """Return the number of a stack's last deployed revision; 0 if it has none."""
-    revisions = reversed(list_revisions(view, stack))
-    return next((r.number for r in revisions if r.state is DeployState.DEPLOYED), 0)

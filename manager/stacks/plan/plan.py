@@ -10,14 +10,13 @@ from msgspec.structs import replace
 from manager.services.core.backup_settings import BackupSettings, list_backup_settings
 from manager.stacks.checks.comparison import Comparison, Forecast, Operation
 from manager.stacks.core.changeset import Changeset
-from manager.stacks.core.history import get_deployed_number
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.remarks import Remark
 from manager.stacks.plan.order import Order
 from manager.stacks.rules import StackRules
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.stacks import find_latest
+from manager.state.queries.stacks import find_deployed, find_latest
 from manager.state.queries.volume_ids import VolumeID
 from skep.api.types.deploys.stacks import PlannedPhase, StackChange, StackDeployRequest, StackSpec
 
@@ -90,7 +89,7 @@ def compare(
 
 def limit_acceptance(tx: Transaction, stack: str, remarks: Iterable[Remark]) -> list[Remark]:
     """Put the deployed revision into each name, so that a flag left in a script accepts nothing."""
-    number = get_deployed_number(tx, stack)
+    number = deployed.number if (deployed := find_deployed(tx, stack)) else 0
     return [r.as_blocking(r.name, number, stack=stack) if r.name else r for r in remarks]
 
 

@@ -23,7 +23,6 @@ from manager.orchestrator.core.data_copies import is_mounted
 from manager.orchestrator.core.overlap import receives_traffic
 from manager.stacks.core.changeset import Changeset
 from manager.stacks.core.dependency_graph import build_graph
-from manager.stacks.core.history import get_deployed_number
 from manager.stacks.core.remarks import Remark
 from manager.stacks.rules import read_rules
 from manager.state.core.names import check_stack_name
@@ -35,7 +34,7 @@ from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.data_copies import list_unready_claims
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.node_status import is_up
-from manager.state.queries.stacks import list_services
+from manager.state.queries.stacks import find_deployed, list_services
 from manager.state.queries.targets import is_live_task
 from manager.state.queries.volume_ids import list_volume_claims, list_volume_copies
 from manager.upgrades.core.features import DATA_COPIES
@@ -148,7 +147,7 @@ def _plan_volumes(
     volumes: Mapping[str, StackVolume],
 ) -> list[DeployCopy]:
     tx, planned = changeset.tx, []
-    is_first_deploy = not get_deployed_number(tx, changeset.stack)
+    is_first_deploy = find_deployed(tx, changeset.stack) is None
     if not changeset.rules.pins_volumes:
         raise Conflict(f"copied volumes need homes: deploy with `{changeset.rules.defaults_flag}`")
     source_specs = [s.spec for s in list_services(tx, source) if get_owner(s) == source]

@@ -10,30 +10,23 @@ from typing import Final
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackSnapshot
-from manager.state.queries.stacks import list_revisions
+from manager.state.queries.stacks import find_deployed, list_revisions
 from skep.api.labels.registry import find_label
-from skep.api.labels.table import services
+from skep.api.labels.table.services import BUILD_RECORDS, BUILDS
 from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.services import ServiceSpec
 
-# These describe an image, so they rightly go with it.
-_BUILD_LABELS: Final = (
-    services.BUILT_FROM,
-    services.BUILT_DATABASE,
-    services.BUILT_FILES,
-    services.BUILT_ON,
-    services.BUILT_WITH,
-)
+# Their labels describe an image, so they rightly go with it.
+_BUILD_TOPICS: Final = (BUILDS, BUILD_RECORDS)
+_UNDONE_STATES: Final = (DeployState.ROLLED_BACK, DeployState.SUPERSEDED)
 
 
 def get_deployed_snapshot(view: View | Transaction, stack: str) -> StackSnapshot:
     """Return a stack as last deployed. It is empty while a deploy or a rollback is unfinished."""
-    for revision in reversed(list_revisions(view, stack)):
-        if revision.state is DeployState.DEPLOYED:
-            return revision.snapshot
-        if revision.state not in (DeployState.ROLLED_BACK, DeployState.SUPERSEDED):
-            break
-    return StackSnapshot()
+    if (deployed := find_deployed(view, stack)) is None:
+        return StackSnapshot()
+    later = (r for r in list_revisions(view, stack) if r.number > deployed.number)
+    return deployed.snapshot if all(r.state in _UNDONE_STATES for r in later) else StackSnapshot()
 
 
 def find_lost_labels(deployed: StackSnapshot, spec: ServiceSpec) -> set[str]:
@@ -45,7 +38,7 @@ def find_lost_labels(deployed: StackSnapshot, spec: ServiceSpec) -> set[str]:
         key
         for target in before.keys() & after.keys()
         for key in before[target].keys() - after[target].keys()
-        if (label := find_label(key)) and not label.is_internal and label not in _BUILD_LABELS
+        if (label := find_label(key)) and not label.is_internal and label.topic not in _BUILD_TOPICS
     }
 
 

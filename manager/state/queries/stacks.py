@@ -35,6 +35,16 @@ def find_latest(view: View | Transaction, stack: str) -> StackRevision | None:
     return next(reversed(list_revisions(view, stack)), None)
 
 
+def list_deployed(view: View | Transaction, stack: str) -> list[StackRevision]:
+    """Return a stack's revisions whose deploys have succeeded, oldest first."""
+    return [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
+
+
+def find_deployed(view: View | Transaction, stack: str) -> StackRevision | None:
+    """Return the last revision of a stack whose deploy has succeeded."""
+    return next(reversed(list_deployed(view, stack)), None)
+
+
 def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
     """Return a stack's defaults, or the defaults for a new stack if it does not exist."""
     if latest := find_latest(view, stack):

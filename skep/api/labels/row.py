@@ -132,6 +132,11 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         """Whether the row or its type is listed as public."""
         return self.is_public or self.type.kind in _PUBLIC_KINDS
 
+    @property
+    def is_tuning(self) -> bool:
+        """Whether a default takes the label's place, so that no feature ends with its removal."""
+        return self.default not in ("", "off", "false")
+
     def may_show(self, text: str) -> bool:
         """Return whether a value is public: a keyword, or a valid value of a public label."""
         return text in self.type.words or (self.has_public_values and self.accepts(text))

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from manager.orchestrator.core.blocked_update import get_blocked_reason, list_waits
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.updater import PAUSED_STATES
-from manager.reporting.finding import FindingSubject, is_recent, join_names, suggest_ps_command
+from manager.reporting.finding import (
+    FindingSubject,
+    is_recent,
+    join_escaped_names,
+    join_names,
+    suggest_ps_command,
+)
 from manager.rollouts.core.waits import describe_wait
 from manager.secrets.core.failed_versions import has_failed_with
 from manager.stacks.core.members import is_server
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
-from manager.state.objects.stack import StackRevision, WatchPeriod
+from manager.state.objects.stack import StackRevision, StackSnapshot, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.lost_labels import find_lost_labels, get_deployed_snapshot
 from manager.state.queries.releases import name_deploy
@@ -39,12 +45,8 @@ from skep.api.behavior_changes.v0_6 import (
     FAILED_ROTATIONS,
     ONE_ROLLBACK_WARNING,
 )
-from skep.api.labels.table.backups import BACKUP_SCHEDULE
-from skep.api.labels.table.databases import DATABASE
-from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_HOST, HTTP_TARGET_PORT
-from skep.api.labels.table.http_options import HTTP_ALLOWED_ADDRESSES, HTTP_BASIC_AUTH
-from skep.api.labels.table.services import SCHEDULE, STATEFUL
-from skep.api.labels.table.standby_copies import STANDBY_INTERVAL
+from skep.api.labels.registry import find_label
+from skep.api.labels.table.http import HTTP_HOST
 from skep.api.reasons.updates import (
     DeployReason,
     UpdateReason,
@@ -58,19 +60,6 @@ from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import format_whole_seconds, from_api_time
 
 _ROLLBACK_REASONS: Final = ("rolling-back", "update-rolled-back", "rollout-aborted")
-# Without one of these, a route, a guard, a schedule or a protection of data ends unnoticed.
-_VITAL_LABELS: Final = (
-    HTTP_HOST,
-    HTTP_TARGET_PORT,
-    HTTP_CERTIFICATE,
-    HTTP_BASIC_AUTH,
-    HTTP_ALLOWED_ADDRESSES,
-    SCHEDULE,
-    DATABASE,
-    STATEFUL,
-    BACKUP_SCHEDULE,
-    STANDBY_INTERVAL,
-)
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
@@ -174,20 +163,25 @@ def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
     for revision in {revision.stack: revision for revision in revisions}.values():
         if (finding := _report_deploy(view, revision, now_ns)) is not None:
             yield finding
-        yield from _check_lost_labels(view, revision.stack, now_ns)
-        yield from _check_removed_dependencies(view, revision.stack)
+        deployed = get_deployed_snapshot(view, revision.stack)
+        services = list_services(view, revision.stack)
+        yield from _check_lost_labels(deployed, services, now_ns)
+        yield from _check_removed_dependencies(view, revision.stack, deployed, services)
 
 
-def _check_lost_labels(view: View, stack: str, now_ns: int) -> Iterator[Finding]:
-    """Report the vital labels that services have lost. It may be meant, so the warning expires."""
-    deployed = get_deployed_snapshot(view, stack)
-    for service in list_services(view, stack):
+def _check_lost_labels(
+    deployed: StackSnapshot, services: Sequence[Service], now_ns: int
+) -> Iterator[Finding]:
+    """Report the features whose labels are lost. It may be meant, so the warning expires."""
+    for service in services:
         if not is_recent(service.meta.updated_ns, now_ns):
             continue
         name, lost = service.spec.Name, find_lost_labels(deployed, service.spec)
-        if not (keys := [label.name for label in _VITAL_LABELS if label.name in lost]):
+        if not (
+            keys := [key for key in lost if (label := find_label(key)) and not label.is_tuning]
+        ):
             continue
-        message = f"an update outside a deploy has removed {', '.join(keys)}"
+        message = f"an update outside a deploy has removed {join_escaped_names(keys)}"
         rules = HTTP_HOST.read(deployed.services[name].spec.Labels)
         if rules and HTTP_HOST.name in lost:
             hosts = join_names([*{rule.name + rule.path for rule in rules}])
@@ -197,11 +191,12 @@ def _check_lost_labels(view: View, stack: str, now_ns: int) -> Iterator[Finding]
         yield subject.report(Level.WARNING, "labels-lost", message, "skep deploy", remedy)
 
 
-def _check_removed_dependencies(view: View, stack: str) -> Iterator[Finding]:
+def _check_removed_dependencies(
+    view: View, stack: str, deployed: StackSnapshot, services: Sequence[Service]
+) -> Iterator[Finding]:
     """Report the services that need a deployed server which is gone. Other removals are meant."""
-    deployed, services = get_deployed_snapshot(view, stack).services, list_services(view, stack)
-    removed = deployed.keys() - {service.spec.Name for service in services}
-    removed = {name for name in removed if is_server(deployed[name].spec)}
+    removed = {name for name, saved in deployed.services.items() if is_server(saved.spec)}
+    removed -= {service.spec.Name for service in services}
     for spec in (service.spec for service in services if removed and is_server(service.spec)):
         missing = [
             name

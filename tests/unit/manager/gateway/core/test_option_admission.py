@@ -98,8 +98,8 @@ def test_plan_and_rollbacks_name_a_guard_that_they_remove(shop):
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        (GUARDED, OPEN, ["it loses the label skep.http.allowed-addresses"]),
-        (CLOSED, OPEN, ["its maintenance ends"]),
+        (GUARDED, OPEN, ["and admits the clients that skep.http.allowed-addresses kept out"]),
+        (CLOSED, OPEN, ["and admits the clients that skep.http.maintenance kept out"]),
         (CLOSED, {**OPEN, "skep.http.maintenance": "false"}, []),
     ],
 )
@@ -109,6 +109,15 @@ def test_update_names_a_guard_that_its_spec_omits(shop, old, new, expected):
     warnings = update(shop, service("web", labels=new)) or []
 
     assert [re.split("[:,] ", warning)[1] for warning in warnings] == expected
+
+
+def test_update_names_a_published_port_that_loses_its_guards(shop):
+    port = PortConfig(TargetPort=81, PublishedPort=8001)
+    shop.deploy(stack(service("web", labels=GUARDED, port=port)))
+
+    warnings = update(shop, service("web", labels={**GUARDED, "skep.http.port": "80"}, port=port))
+
+    assert any("its published port 8001 loses its guards" in warning for warning in warnings)
 
 
 def test_plan_names_a_published_port_that_loses_its_guards(shop):

@@ -50,11 +50,32 @@ def test_update_warns_once_of_the_deployed_labels_that_it_removes(shop):
     shop.deploy(stack(WEB))
 
     assert remove_labels(shop, "web") == [
-        "service shop_web loses skep.http.host, skep.http.port, skep.stop-delay, which its stack's "
-        "last deploy has set: if that is not intended, run `skep deploy` (`docker stack deploy` "
-        "ignores `x-skep`)"
+        "service shop_web loses skep.http.host, skep.http.port, skep.stop-delay: if that is not "
+        "intended, run `skep deploy` (`docker stack deploy` ignores `x-skep`)"
     ]
     assert update(shop, "web", Mode=replicas(3)) == []
+
+
+def test_update_names_guards_and_other_labels_in_one_warning(shop):
+    shop.deploy(stack(service("web", labels=ROUTE | {"skep.http.allowed-addresses": "10.0.0.0/8"})))
+
+    [warning] = remove_labels(shop, "web")
+
+    assert warning.startswith(
+        "service shop_web loses skep.http.allowed-addresses, skep.http.host, skep.http.port, and "
+        "admits the clients that skep.http.allowed-addresses kept out: "
+    )
+
+
+@pytest.mark.parametrize(
+    ("key", "value"), [("skep.http.rate-limit", "10/s"), ("skep.http.strip-prefix", "true")]
+)
+def test_status_reports_any_lost_label_whose_feature_ends(shop, key, value):
+    shop.deploy(stack(service("web", labels=ROUTE | {key: value})))
+    remove_labels(shop, "web", key)
+
+    [finding] = list_findings(shop)
+    assert key in finding.Message
 
 
 def test_status_reports_a_lost_host_name_until_the_next_deploy(shop):
