@@ -10,11 +10,14 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core.passwords import reject_former_passwords
+from manager.orchestrator.core.database_passwords import with_newest_versions
 from manager.orchestrator.core.reload_planning import is_reload
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
 from manager.secrets.carry_passwords import Initiator
 from manager.secrets.core.expiry import has_expiry_date, inherit_labels
+from manager.secrets.core.password_rotation import list_databases_reading
 from manager.secrets.core.revocations import (
     reject_revoked_data,
 )
@@ -209,6 +212,8 @@ def _store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
+        for old in list_databases_reading(tx, {v.id for v in list_older_versions(rows, name)}):
+            reject_former_passwords(tx, old, replace(old, spec=with_newest_versions(tx, old.spec)))
     initiator = Initiator(rights, editable_id=current.id if is_edit and not is_unchanged else "")
     response: RotateResponse = distribute_version(
         tx,

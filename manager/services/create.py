@@ -10,6 +10,7 @@ from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.older_nodes import admit_for_older_nodes
 from manager.gateway.core.option_admission import admit_guards
 from manager.orchestrator.claims.core.admission import list_create_warnings
+from manager.orchestrator.claims.core.passwords import reject_former_passwords
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
@@ -79,8 +80,11 @@ async def create_service(
     def change(tx: Transaction) -> list[str]:
         admission_warnings = add_service(tx, service_id, spec, registry_auth, principal.author)
         stored = tx.services.require(service_id).spec
+        stack = stored.Labels.get(NAMESPACE_LABEL, "")
         if env.rights is UNRESTRICTED:  # for other users, admission first chooses the owner
-            reject_revoked_variables(tx, stored.Labels.get(NAMESPACE_LABEL, ""), stored)
+            reject_revoked_variables(tx, stack, stored)
+        if env.rights is UNRESTRICTED or env.rights.allows("create", "service", stack):
+            reject_former_passwords(tx, None, tx.services.require(service_id))
         return [
             *admission_warnings,
             *list_create_warnings(tx, tx.services.require(service_id)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.passwords import record_passwords
+from manager.orchestrator.claims.core.passwords import list_service_slots, record_passwords
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -32,8 +32,9 @@ async def remove_service(env: ClusterEnv, ref: str) -> None:
 
 def delete_service(tx: Transaction, service: Service) -> None:
     """Mark a service as removed, or delete it if it has no tasks."""
-    if not service.is_removed:
-        record_passwords(tx, service)
+    # Its secrets may be gone when its tasks report their end.
+    for slot in () if service.is_removed else list_service_slots(tx, service):
+        record_passwords(tx, slot)
     if tx.tasks.count(service=service.id):
         tx.services.update(replace(service, is_removed=True))
     else:

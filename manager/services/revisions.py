@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.orchestrator.claims.core.passwords import reject_former_passwords
 from manager.orchestrator.core.immediate import make_immediate
 from manager.orchestrator.core.kept_secrets import (
     describe_kept_secrets,
@@ -131,6 +132,8 @@ def apply_rollback(
         with_revision_spec(tx, service, number, image, keep_current_secrets=keeps_current_secrets),
         update_status=manual_rollback_status(tx.now_ns),
     )
+    if not restores_secrets:
+        reject_former_passwords(tx, service, updated)
     if is_immediate:
         if tx.schema < IMMEDIATE_ROLLBACKS.schema:
             raise FeatureUnavailable(IMMEDIATE_ROLLBACKS)

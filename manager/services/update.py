@@ -29,6 +29,7 @@ from manager.gateway.core.warnings import (
     iter_outage_warnings,
 )
 from manager.orchestrator.claims.core.admission import list_update_warnings
+from manager.orchestrator.claims.core.passwords import reject_former_passwords
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.job_overlap import run_if_forced
@@ -173,6 +174,7 @@ async def update_service(
         updated, run_warnings = run_if_forced(tx, service, updated)
         base_meta = replace(service.meta, version_index=_effective_version(env, service, version))
         updated = replace(updated, meta=base_meta)
+        reject_former_passwords(tx, service, updated)
         collector = env.rollout_collector()
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
@@ -325,6 +327,7 @@ async def roll_back_service(
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)
         rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)
+        reject_former_passwords(tx, service, rolled_back)
         if previous != service.previous_spec:  # a modified spec needs a new spec version
             rolled_back = replace(rolled_back, spec_version=next_spec_version(service))
         record_revision(

@@ -11,7 +11,7 @@
     core/first_starts.py records whether a new database has completed its initialization
     core/image_volumes.py  drops the claim on an image's volume that no task has run well with
     core/architectures.py  keeps a declared database's files on one processor architecture
-    core/passwords.py    remembers which passwords a removed database has left in its data
+    core/passwords.py    keeps a former password from returning to a database's data
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
     core/setbacks.py     marks the homes on a disk that has gone back in time

@@ -100,14 +100,6 @@ def is_locked_out(state: View | Transaction, client: Service, task: TaskSpec) ->
     return False
 
 
-def would_split_passwords(state: View | Transaction, service: Service, task: TaskSpec) -> bool:
-    """Return whether a database or a client would have another password than the other side."""
-    if not list_password_variables(service.spec):
-        return is_locked_out(state, service, task)
-    read = partial(_read_passwords, state.unfiltered, service.spec)
-    return read(task) != read(service.spec.TaskTemplate)
-
-
 def _iter_databases(
     state: View | Transaction, client: Service, template: TaskSpec
 ) -> Iterator[Service]:
@@ -115,7 +107,8 @@ def _iter_databases(
     names = _map_versions(state, list_secret_and_config_ids(template)) if databases else {}
     for database in databases if names else ():
         spec, replicated = database.spec, database.spec.Mode.Replicated
-        if not replicated or replicated.Replicas == 0 or database.is_removed:
+        is_idle = not replicated or replicated.Replicas == 0 or database.is_removed
+        if is_idle and database.id != client.id:
             continue
         own = _map_versions(state, list_password_ids(spec.TaskTemplate, spec.Labels))
         if names.keys() & own or (own and any(_iter_copies(state, database, client, template))):

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.database_passwords import would_split_passwords
+from manager.orchestrator.core.database_passwords import changes_client_password
 from manager.orchestrator.core.kept_variables import (
     list_differing_variables,
     with_current_variables,
@@ -74,7 +74,7 @@ def find_rollback_spec(
     kept = with_current_secrets(view, service, previous)
     if is_manual:
         kept = with_current_variables(view, service, kept)
-        is_shared = would_split_passwords(view, service, previous.TaskTemplate)
+        is_shared = changes_client_password(view, service, kept.TaskTemplate, previous.TaskTemplate)
         if is_shared and not keeps_old_behavior(view, service.spec, SHARED_PASSWORDS):
             return kept
     return previous if has_same_tasks(kept, service.spec) else kept

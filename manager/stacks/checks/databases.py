@@ -9,13 +9,15 @@ from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.hazards import runs_database
-from manager.orchestrator.claims.core.passwords import list_database_claims, list_other_passwords
+from manager.orchestrator.claims.core.passwords import Mismatch, iter_mismatches
 from manager.orchestrator.core.database_passwords import list_managed_passwords
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import iter_first_start_hazards
+from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
 from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.stacks.progress.availability import iter_serving_tasks
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -49,6 +51,12 @@ _INIT_VARIABLES: Final = {
         r"(MYSQL|MARIADB)_((ROOT_)?PASSWORD|USER|DATABASE)"
     ),
     re.compile(r"mongo|/data/db"): re.compile(r"MONGO_INITDB_ROOT_(USERNAME|PASSWORD)"),
+}
+_MISMATCHES: Final = {
+    Mismatch.FORMER: "the value is a former password of that database, and may have leaked",
+    Mismatch.NEW: "the value differs from the password that the database had at its removal",
+    Mismatch.UNMANAGED: "the value may differ from the password that the database has",
+    Mismatch.UNRECORDED: "Skep does not know which password that data has",
 }
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
@@ -105,26 +113,44 @@ def check_files_and_accounts(comparison: Comparison) -> Iterator[Remark]:
         yield from _iter_database_hazards(comparison, old, new)
 
 
-def check_kept_passwords(comparison: Comparison) -> Iterator[Remark]:
-    """Block a new service whose recipe would set other passwords in a removed database's data."""
-    tx, existing = comparison.tx, {*comparison.before}.union(*comparison.successors.values())
-    for name in sorted(comparison.after.keys() - existing):
-        spec = hide_foreign_contents(comparison, comparison.after[name])
-        service = tx.services.find(name=name) if list_managed_passwords(spec) else None
-        for claim in list_database_claims(tx, service) if service else ():
-            if not (names := list_other_passwords(tx, spec, claim)):
-                continue
-            doubt = "differs" if claim.password_digests else "may differ"
-            yield Remark.hazard(
-                HazardKind.CREDENTIAL,
-                f"service {name}",
-                f"it sets {', '.join(names)} in the kept data of {claim.name}, but the value "
-                f"{doubt} from the password that the database had at its removal",
-                "deploy that password or a new one, but none that a rotation has replaced",
-            ).as_gated(
-                comparison.rules.stops_at_kept_passwords, "kept", _digest_values(tx, spec, names)
+def check_set_passwords(comparison: Comparison) -> Iterator[Remark]:
+    """Block a recipe that would set a former password, or as a new service any other password."""
+    tx, stack = comparison.tx, comparison.stack
+    previous = {new.Name: old for old, new in comparison.iter_updates()} | {**comparison.before}
+    # A deploy that has not succeeded replaces nothing.
+    running = find_in_progress(tx, stack)
+    baseline = with_rotated_baseline(tx, running).baseline.services if running else {}
+    for name, new in sorted(comparison.after.items()):
+        old, saved = previous.get(name), baseline.get(name)
+        service = tx.services.find(name=name) if list_managed_passwords(new) else None
+        if service is None or (old and comparison.restores_secrets):
+            continue
+        service = replace(service, spec=hide_foreign_contents(comparison, new))
+        found = [
+            (mismatch, variable, claim.name)
+            for mismatch, variable, claim in iter_mismatches(
+                tx, service, [old, saved.spec if saved else None]
             )
-            break  # the members of a group have the same passwords
+            if old is None or mismatch is Mismatch.FORMER
+        ]
+        if found:
+            yield _describe_mismatches(comparison, service.spec, found)
+
+
+def _describe_mismatches(
+    comparison: Comparison, spec: ServiceSpec, found: list[tuple[Mismatch, str, str]]
+) -> Remark:
+    """Describe the gravest mismatch. The members of a group have the same passwords."""
+    mismatch, _, data = min(found, key=lambda item: item[0].value)
+    names = sorted({variable for other, variable, _ in found if other is mismatch})
+    subject = f"service {spec.Name}"
+    message = f"it sets {', '.join(names)} in the kept data of {data}, but {_MISMATCHES[mismatch]}"
+    remedy = "deploy the present password or a new one, but none that was replaced"
+    if mismatch is Mismatch.UNRECORDED:
+        return Remark.note("credential", subject, message, remedy)
+    return Remark.hazard(HazardKind.CREDENTIAL, subject, message, remedy).as_gated(
+        comparison.rules.stops_at_kept_passwords, "kept", _digest_values(comparison.tx, spec, names)
+    )
 
 
 def check_first_starts(comparison: Comparison) -> Iterator[Remark]:

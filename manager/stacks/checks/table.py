@@ -78,7 +78,7 @@ CHECKS: Final = (
     _Check(mounts.check_mounts, _REVISION, _When.CHANGED),
     _Check(databases.check_files_and_accounts, _REVISION, _When.CHANGED),
     _Check(credentials.check_renamed_secrets, _REVISION, _When.CHANGED),
-    _Check(databases.check_kept_passwords, _REVISION, _When.CHANGED),
+    _Check(databases.check_set_passwords, _REVISION, _When.CHANGED),
     _Check(backups.check_standby_copies, _REVISION, _When.CHANGED),
     _Check(databases.check_storage, _DEPLOY, _When.CHANGED),
     _Check(databases.check_member_storage, _DEPLOY, _When.CHANGED),

@@ -76,8 +76,8 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     only_task_id:  for a volume of an image, the only task that has run well with it; "" while none
                    has, and None once several have.
     setback:   set until a user has accepted or replaced the older data.
-    password_digests:  of the passwords that a recipe had set when a database on the data was last
-                       removed; None if none was. Never expose them.
+    password_digests:  by variable, of the passwords that a recipe has set in the data, the present
+                       one last; None if no database is recorded. Never expose them.
 
     A claim with a source but no node is a tombstone: it records that the claim was released, so
     that older copies of the data are not adopted again.
@@ -99,7 +99,7 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     architecture: str = ""
     only_task_id: str | None = None
     setback: Setback | None = None
-    password_digests: list[bytes] | None = None
+    password_digests: dict[str, list[bytes]] | None = None
 
     @property
     def is_provisional(self) -> bool:

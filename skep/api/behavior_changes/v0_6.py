@@ -184,13 +184,21 @@ SHARED_PASSWORDS: Final = _gated(
     "keeps the present password with a warning, if the stack's rollbacks keep secrets",
     affects=services(predicates.has_database_recipe),
 )
+FORMER_PASSWORDS: Final = _gated(
+    "a rotation, or a service's creation, update or rollback, with a declared database's former "
+    "password",
+    "sets that password in the database again",
+    "is refused, except for `skep secret rollback` and `--restore-secrets`",
+    affects=services(predicates.has_database_recipe),
+)
 PASSWORD_COPIES: Final = _stack_default(
     "a plan that leaves a service with a declared database's former password",
     "stops only if the password changes, and is a whole value or stands in a URL",
     "also stops for one in a file or a command, and for one that returns",
 )
 KEPT_PASSWORDS: Final = _stack_default(
-    "a plan that sets another password in the data of a removed database, as after `skep stack rm`",
+    "a plan that sets a former password in a database, or any other one after the database's "
+    "removal",
     "has a warning",
     "has a blocking hazard",
 )

@@ -66,9 +66,11 @@ from manager.orchestrator.claims.core.labels import (
 )
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.orchestrator.claims.core.node_choice import choose_group_node, count_tasks
+from manager.orchestrator.claims.core.passwords import record_passwords
 from manager.orchestrator.claims.core.placement import find_pin
 from manager.orchestrator.claims.core.same_node import find_member_node, list_followed_members
 from manager.orchestrator.claims.core.writers import build_guard_labels, find_task_conflict
+from manager.orchestrator.core.database_passwords import lacks_password
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.overlap import has_several_replicas
 from manager.orchestrator.core.same_image import has_same_image
@@ -245,6 +247,9 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     is_writing = has_container(task) and declares_database(task.service_labels)
     if is_writing and task.one_off is None and (consumer := get_task_consumer(tx, task)):
         record_architecture(tx, consumer, task.node_id)
+        # `old` covers a task that has run since before the claims had this record.
+        if any(t.status.State is TaskState.RUNNING and not lacks_password(t) for t in (old, task)):
+            record_passwords(tx, consumer, task.node_id)
 
 
 def _bind_volumes(tx: Transaction, task: Task) -> None:

@@ -1,22 +1,35 @@
-"""A deploy stops before a recipe sets another password in the data of a removed database."""
+"""A database's data remembers its passwords, so that a former one returns only on request."""
+
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
+from manager.orchestrator.claims.core import passwords
 from manager.secrets.generate.core.settings import DRIVER
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import remove_object
+from manager.secrets.operations import create_object, remove_object, update_secret_or_config
+from manager.secrets.rollback import roll_back_secret_or_config
+from manager.services.create import create_service
 from manager.services.remove import remove_service
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service
+from manager.state.queries.secret_versions import get_original_name, list_older_versions
+from skep.api.access.principal import SYSTEM
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.errors import Conflict, PermissionDenied
 from skep.api.labels.table.databases import MEMBER_PROGRAM
+from skep.api.labels.table.secrets import ROTATE
 from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.objects import Driver
-from skep.api.types.secrets import SecretSpec
-from tests.stateful.specs import with_container
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import UpdateConfig
+from tests.stateful.specs import replicas, with_container
 from tests.unit.manager.access.admission.harness import Teams
 from tests.unit.manager.data.groups import Groups, group
 from tests.unit.manager.orchestrator.claims.world import app, volume
-from tests.unit.manager.stacks.databases import FOLDER, database, release, rotate
-from tests.unit.manager.stacks.harness import stack
+from tests.unit.manager.stacks.databases import FOLDER, database, list_keys, release, rotate
+from tests.unit.manager.stacks.harness import BROKEN, stack
 
 
 def remove_stack(shop, env=None):
@@ -122,3 +135,227 @@ def test_generated_password_does_not_stop(shop):
     remove_stack(shop)
 
     assert shop.plan(generated).Hazards == []
+
+
+@pytest.fixture
+def rotated(shop):
+    shop.deploy(release(b"leaked"))
+    rotate(shop, b"new")
+    shop.wait(60)
+    return shop
+
+
+def with_secret(spec, secret):
+    target = FileTarget(Name="shop_key")
+    reference = SecretReference(
+        SecretID=secret.id, SecretName=get_original_name(secret), File=target
+    )
+    return with_container(spec, Secrets=[reference])
+
+
+def create_secret(shop, data):
+    shop.call(create_object(shop.env, SECRET, SecretSpec(Name="other", Data=data)))
+    return shop.view.secrets.find(name="other")
+
+
+def update_to_another_secret(shop):
+    shop.update("db", with_secret(shop.get("db").spec, create_secret(shop, b"leaked\n")))
+
+
+def update_to_the_older_version(shop):
+    [older] = list_older_versions(shop.view.secrets, "shop_key")
+    shop.update("db", with_secret(shop.get("db").spec, older))
+
+
+def update_to_a_variable(shop):
+    shop.update("db", with_password("leaked", shop.get("db").spec))
+
+
+def update_the_secret_as_docker_stack_deploy(shop):
+    secret = shop.view.secrets.find(name="shop_key")
+    spec = replace(secret.spec, Data=b"leaked", Labels=secret.spec.Labels | {ROTATE.name: "auto"})
+    version = secret.meta.version_index
+    shop.call(update_secret_or_config(shop.env, SECRET, secret.id, version, spec, SYSTEM))
+
+
+def rotate_back(shop):
+    rotate(shop, b"leaked")
+
+
+def remove_and_create(shop):
+    remove_stack(shop)
+    shop.call(create_service(shop.env, with_password("leaked")))
+
+
+def roll_back_database(shop):
+    db = shop.get("db")
+    return shop.call(roll_back_service(shop.env, db.id, db.meta.version_index))
+
+
+WAYS_BACK = [
+    update_to_another_secret,
+    update_to_the_older_version,
+    update_to_a_variable,
+    update_the_secret_as_docker_stack_deploy,
+    rotate_back,
+    remove_and_create,
+]
+
+
+@pytest.mark.parametrize("go_back", WAYS_BACK)
+def test_command_without_a_plan_is_refused_a_former_password(rotated, go_back):
+    with pytest.raises(Conflict, match="POSTGRES_PASSWORD is a former password"):
+        go_back(rotated)
+
+
+@pytest.mark.parametrize("go_back", WAYS_BACK)
+def test_older_level_lets_a_former_password_return(shop, go_back):
+    shop.set_level(CompatibilityLevel.V0_5)
+    shop.deploy(release(b"leaked"))
+    rotate(shop, b"new")
+    shop.wait(60)
+
+    go_back(shop)
+
+
+@pytest.mark.parametrize("password", ["new", "third"])
+def test_update_may_bring_the_present_password_or_a_new_one(rotated, password):
+    rotated.update("db", with_password(password, rotated.get("db").spec))
+
+
+def test_service_returns_to_a_revisions_password_only_on_request(shop):
+    shop.deploy(stack(with_password("first")), Defaults=StackDefaults.V0_3)
+    shop.update("db", with_password("second", shop.get("db").spec))
+    shop.wait(60)
+    roll_back = partial(roll_back_to_revision, shop.env, "shop_db", 1, SYSTEM)
+
+    with pytest.raises(Conflict, match="former password"):
+        roll_back_database(shop)
+    with pytest.raises(Conflict, match="former password"):
+        shop.call(roll_back())
+    shop.call(roll_back(restores_secrets=True))
+
+
+def test_rollback_of_a_stopped_database_keeps_the_password_of_its_clients(shop):
+    shop.deploy(release(b"leaked"))
+    shop.update("db", replace(shop.get("db").spec, Mode=replicas(0)))
+    shop.wait(30)
+    rotate(shop, b"new")
+    shop.wait(60)
+
+    assert "secret shop_key was not rolled back" in roll_back_database(shop).Warnings[0]
+
+
+def test_update_that_has_not_succeeded_can_be_rolled_back(shop):
+    shop.deploy(stack(with_password("first")), Defaults=StackDefaults.V0_3)
+    spec = with_password("second", shop.get("db").spec)
+    shop.update("db", replace(spec, UpdateConfig=UpdateConfig(Monitor=600 * 10**9)))
+    shop.wait(60)
+    assert shop.get("db").update_status.State == "updating"
+
+    roll_back_database(shop)
+
+
+def test_plan_stops_at_a_former_password_from_any_source(rotated):
+    moved = stack(with_password("leaked"), app("web"))
+
+    assert len(rotated.list_stops(moved)) == 1
+    assert rotated.list_stops(moved, RestoreSecrets=True) == []
+    assert rotated.list_stops(stack(with_password("third"), app("web"))) == []
+
+
+def test_former_password_is_known_after_the_secrets_history_is_gone(rotated):
+    remove_stack(rotated)
+    for secret in [*rotated.view.secrets]:
+        rotated.call(remove_object(rotated.env, SECRET, secret.id))
+    assert rotated.deploy(release(b"new")) is DeployState.DEPLOYED
+
+    [hazard] = [hazard for hazard in rotated.plan(release(b"leaked")).Hazards if hazard.Name]
+
+    assert "is a former password" in hazard.Message
+
+
+def test_stacks_rollback_stops_at_a_former_password(shop):
+    shop.deploy(stack(with_password("leaked")))
+    shop.deploy(release(b"new"))
+
+    def list_messages(**options):
+        return [h.Message for h in shop.plan_rollback(Revision=1, **options).Hazards if h.Name]
+
+    assert any("is a former password" in message for message in list_messages())
+    assert list_messages(RestoreSecrets=True) == []
+
+
+def test_password_that_was_restored_on_request_is_the_present_one(rotated):
+    rotated.call(roll_back_secret_or_config(rotated.env, SECRET, "shop_key", 0, SYSTEM))
+    rotated.wait(60)
+    assert list_keys(rotated, "db") == [b"leaked"]
+
+    assert rotated.list_stops(stack(with_password("leaked"))) == []
+    rotate(rotated, b"new")
+
+
+def test_failed_deploy_replaces_no_password(shop):
+    shop.deploy(release(b"first"))
+
+    assert shop.deploy(release(b"second", Image=BROKEN)) is DeployState.ROLLED_BACK
+
+    assert shop.list_stops(release(b"first")) == shop.list_stops(release(b"second")) == []
+
+
+def test_hotfix_may_return_to_the_password_from_before_the_deploy(shop):
+    shop.deploy(release(b"first"))
+    for agent in shop.agents.values():
+        agent.start_times_s["slow"] = 120
+    shop.start(release(b"second", Image="slow"))
+    shop.wait(40)
+    assert list_keys(shop, "db") == [b"second"]
+
+    assert shop.list_stops(release(b"first"), Replace=True) == []
+
+
+def test_first_password_outlasts_many_rotations(shop, monkeypatch):
+    monkeypatch.setattr(passwords, "MAX_DIGESTS", 3)
+    shop.deploy(release(b"leaked"))
+
+    for number in range(4):
+        rotate(shop, b"new-%d" % number)
+        shop.wait(60)
+
+    with pytest.raises(Conflict, match="former password"):
+        rotate(shop, b"leaked")
+
+
+def test_refusal_confirms_no_guess_of_another_scope():
+    teams = Teams()
+    try:
+        teams.deploy(stack(with_password("leaked")))
+        teams.deploy(stack(with_password("new")))
+        remove_stack(teams)
+        guess = with_password("leaked")
+
+        with pytest.raises(PermissionDenied):
+            teams.call(create_service(teams.env_of("bob"), guess))
+        with pytest.raises(Conflict, match="former password"):
+            teams.call(create_service(teams.env_of("alice"), guess))
+    finally:
+        teams.close()
+
+
+def test_plan_notes_that_it_does_not_know_the_password_in_kept_data(shop):
+    def forget(tx):
+        for claim in [*tx.claims]:
+            tx.claims.update(replace(claim, password_digests=None))
+
+    def list_notes():
+        return [n.Message for n in shop.plan(release(b"first")).Notes if n.Kind == "credential"]
+
+    assert list_notes() == []
+    shop.deploy(release(b"first"))
+    remove_stack(shop)
+    assert list_notes() == []
+
+    shop.call(shop.env.store.update(forget))
+
+    assert ["does not know" in message for message in list_notes()] == [True]
+    assert shop.plan(release(b"first")).Hazards == []
