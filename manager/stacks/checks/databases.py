@@ -18,6 +18,13 @@ from manager.stacks.checks.comparison import Comparison
 from manager.stacks.core.digests import compute_keyed_digest
 from manager.stacks.core.first_starts import iter_first_start_hazards
 from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
+from manager.stacks.core.redis_config import (
+    find_config_path,
+    get_loaded_file,
+    list_written_files,
+    parse_config,
+    parse_options,
+)
 from manager.stacks.core.remarks import Remark, build_data_hazard
 from manager.stacks.progress.availability import iter_serving_tasks
 from manager.state.core.secret_references import list_secret_and_config_ids
@@ -61,10 +68,6 @@ _MISMATCHES: Final = {
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
 _REDIS: Final = re.compile(r"redis|valkey")
-_OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
-_REDIS_SERVER: Final = re.compile(r"(?:redis|valkey)-server\s*")
-_PATH: Final = re.compile(r"""['"]?(/[^\s'";]+)""")
-_DIRECTIVE: Final = re.compile(r"""^[ \t]*([a-zA-Z]+)[ \t]+['"]?([\w.-]*)""", re.MULTILINE)
 
 
 def is_init_variable(name: str) -> bool:
@@ -313,15 +316,13 @@ def _iter_redis_hazards(
     comparison: Comparison, old: ServiceSpec, new: ServiceSpec
 ) -> Iterator[Remark]:
     """Redis starts empty without the one file that it loads, and later overwrites the others."""
-    before, after = (dict(_OPTION.findall(_join_command(spec))) for spec in (old, new))
+    before, after = (parse_options(_join_command(spec)) for spec in (old, new))
     old_file, new_file = (_read_redis_config(comparison, spec) for spec in (old, new))
     # A file that cannot be read may have the same settings as the other one.
     if old_file is not None and new_file is not None:
         before, after = old_file | before, new_file | after
-    written = [_get_loaded_file(before)]
-    if before.get("save") != "":  # it then writes a snapshot when it stops
-        written.append(_get_loaded_file(before | {"appendonly": "no"}))
-    if (file := _get_loaded_file(after)) not in written:
+    written = list_written_files(before)
+    if (file := get_loaded_file(after)) not in written:
         yield build_data_hazard(
             new.Name,
             f"its new settings load {file}, so the server starts without the data in {written[0]}",
@@ -332,22 +333,13 @@ def _iter_redis_hazards(
 
 def _read_redis_config(comparison: Comparison, spec: ServiceSpec) -> dict[str, str] | None:
     """Return the settings in the server's configuration file; None if the managers lack it."""
-    arguments = _REDIS_SERVER.split(_join_command(spec), maxsplit=1)[-1]
-    if (path := _PATH.match(arguments)) is None:
+    if not (path := find_config_path(_join_command(spec))):
         return {}
-    source = find_source(hide_foreign_contents(comparison, spec).TaskTemplate, path[1])
+    source = find_source(hide_foreign_contents(comparison, spec).TaskTemplate, path)
     stored = list_stored_versions(comparison.tx, [source.id] if source else [])
     if not (comparison.rules.reads_redis_configs and stored and stored[0].spec.Data):
         return None
-    text = stored[0].spec.Data.decode(errors="replace")
-    return {name.lower(): value for name, value in _DIRECTIVE.findall(text)}
-
-
-def _get_loaded_file(options: Mapping[str, str]) -> str:
-    if options.get("appendonly", "").lower() != "yes":
-        return options.get("dbfilename", "dump.rdb")
-    folder = options.get("appenddirname", "appendonlydir")
-    return f"{folder}/{options.get('appendfilename', 'appendonly.aof')}"
+    return parse_config(stored[0].spec.Data)
 
 
 def _join_command(spec: ServiceSpec) -> str:
