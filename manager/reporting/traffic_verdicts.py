@@ -29,6 +29,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     task_id:     the task with the most affected requests; "" if they reached no task.
     slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
     has_errors_below_500:  for `ERROR_RATE`, some failed requests have a status below 500.
+    is_undone:   the affected tasks are replaced, and the others have served well all along.
     """
 
     reason: str
@@ -41,6 +42,7 @@ class TrafficProblem(Struct, frozen=True, kw_only=True):
     recovered_ns: int = 0
     relapsed_ns: int = 0
     has_errors_below_500: bool = False
+    is_undone: bool = False
 
 
 class TrafficVerdicts:

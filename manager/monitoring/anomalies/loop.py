@@ -15,7 +15,7 @@ from manager.monitoring.anomalies.core.attribution import (
     is_replaced,
     is_restart,
 )
-from manager.monitoring.anomalies.core.bursts import Burst
+from manager.monitoring.anomalies.core.bursts import CALM_S, Burst
 from manager.monitoring.anomalies.core.judge import (
     ErrorJudge,
     LatencyJudge,
@@ -52,7 +52,10 @@ _ATTRIBUTED_TASKS_PER_S: Final = 200
 
 @dataclass(slots=True)
 class _Suspicion:
-    """The details of a burst that is a problem, or is about to become one."""
+    """The details of a burst that is a problem, or is about to become one.
+
+    replaced_s:  since when all affected tasks are replaced; None while one of them is not.
+    """
 
     burst: Burst
     started_s: float
@@ -60,6 +63,7 @@ class _Suspicion:
     attribution: Attribution = field(default_factory=Attribution)
     next_attribution_s: float = -inf
     has_errors_below_500: bool = False
+    replaced_s: float | None = None
 
     def to_store_ns(self, time_s: float) -> int:
         """Convert a time of the burst to the store's clock."""
@@ -180,6 +184,11 @@ class AnomalyLoop:
                     service.suspicions[reason] = suspicion
                 if now_s >= suspicion.next_attribution_s:
                     await self._attribute(service_id, judge, suspicion, now_s)
+                view, ids = self._store.view(), suspicion.attribution.affected_ids
+                if not (ids and all(is_replaced(view, service_id, id_) for id_ in ids)):
+                    suspicion.replaced_s = None
+                elif suspicion.replaced_s is None:
+                    suspicion.replaced_s = now_s
         service.judge.decide(now_s)
         problems = [
             _describe(judge, service.suspicions[reason], now_s)
@@ -237,7 +246,7 @@ def _describe(
         reason, slow_ms = SLOW_RESPONSES, judge.baseline.slow_ms
         level = Level.ERROR if judge.is_hanging else Level.WARNING
         message = describe_latency(suspicion.burst, judge.baseline, judge.abandoned, *details)
-    recovered_s = suspicion.burst.recovered_s
+    recovered_s, replaced_s = suspicion.burst.recovered_s, suspicion.replaced_s
     return TrafficProblem(
         reason=reason,
         level=level,
@@ -249,4 +258,6 @@ def _describe(
         task_id=suspicion.attribution.task_id,
         slow_ms=slow_ms,
         has_errors_below_500=suspicion.has_errors_below_500,
+        # The gateways report a task's last requests after its stop.
+        is_undone=replaced_s is not None and suspicion.burst.last_s <= replaced_s + CALM_S,
     )

@@ -211,7 +211,7 @@ def list_predecessors(
         return []
     return [
         (dependency, service)
-        for dependency, service in _collect_dependencies(view, client)
+        for dependency, service in collect_dependencies(view, client)
         if is_unsettled(view, service) and not _depends_on(view, service, client)
     ]
 
@@ -240,7 +240,7 @@ def awaits_update(
 
 def _is_blocked(view: View | Transaction, service: Service) -> bool:
     """Return whether a service's update, or an update that it may wait for, has stalled."""
-    dependencies = (other for _, other in _collect_dependencies(view, service))
+    dependencies = (other for _, other in collect_dependencies(view, service))
     return any(
         is_stalled(view, other) or _lacks_dependency(view, other)
         for other in (service, *dependencies)
@@ -258,10 +258,10 @@ def _lacks_dependency(view: View | Transaction, service: Service) -> bool:
 
 
 def _depends_on(view: View | Transaction, service: Service, other: Service) -> bool:
-    return any(target.id == other.id for _, target in _collect_dependencies(view, service))
+    return any(target.id == other.id for _, target in collect_dependencies(view, service))
 
 
-def _collect_dependencies(
+def collect_dependencies(
     view: View | Transaction, client: Service
 ) -> list[tuple[Dependency, Service]]:
     """Return each direct or indirect dependency that exists, the nearest first."""

@@ -407,10 +407,18 @@ FAILED_FIRST_DEPLOYS: Final = _gated(
     affects=no_object,
 )
 UNDONE_DEPLOYS: Final = _gated(
-    "`skep status`, after a change outside a deploy has removed a dependency, or a vital label",
+    "`skep status`, after a change outside a deploy has removed a dependency, or a feature's label",
     "prints advice",
     "warns of `dependency-removed`, or for a day of `labels-lost`",
     affects=no_object,
+)
+UNDONE_ERRORS: Final = BehaviorChange(
+    "`skep status`, once the only tasks whose requests failed are replaced, as by an abort",
+    "exits with 1 for another 30 seconds",
+    "no longer reports those requests",
+    affects=no_object,
+    is_gated=False,
+    level=CompatibilityLevel.V0_6,
 )
 STATUS_OF_OUTAGES: Final = _stack_default(
     "`skep stack status` without a wait, while a service has no healthy task after a deploy's end",

@@ -35,6 +35,7 @@ from skep.process.times import (
     DAY_NS,
     HOUR_NS,
     MINUTE_NS,
+    SECOND_NS,
     format_whole_seconds,
 )
 
@@ -169,8 +170,10 @@ def _drop_cancelled(failure: BackupFailure | None) -> BackupFailure | None:
 
 
 def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
-    """Return whether an operation has kept tasks from running for too long."""
-    return operation.holds_claims and now_ns - operation.stopped_ns > STUCK_AFTER_NS
+    """Return whether an operation has kept tasks from running for far longer than announced."""
+    announced_ns = operation.upgrade.stop_s * SECOND_NS if operation.upgrade else 0
+    limit_ns = STUCK_AFTER_NS + 2 * announced_ns
+    return operation.holds_claims and now_ns - operation.stopped_ns > limit_ns
 
 
 def _report_stuck(operation: VolumeOperation) -> Finding:

@@ -17,6 +17,7 @@ from skep.process.times import SECOND_NS
 _MIN_HIT_SHARE: Final = 0.7
 _MIN_RATE_RATIO: Final = 3
 _MIN_OTHER_TRIALS: Final = 10
+_MAX_STRAY_SHARE: Final = 0.02
 _STOP_MARGIN_NS: Final = 15 * SECOND_NS
 
 
@@ -29,10 +30,14 @@ class TaskHits(Struct, frozen=True, gc=False):
 
 
 class Attribution(Struct, frozen=True):
-    """The task with the most hits, and the place that stands out, if any: `on node n1`."""
+    """The task with the most hits, and the place that stands out, if any: `on node n1`.
+
+    affected_ids:  the tasks with more than stray hits, if the others have served enough requests.
+    """
 
     task_id: str = ""
     outlier: str = ""
+    affected_ids: frozenset[str] = frozenset()
 
 
 def attribute_hits(view: View, rows: Sequence[TaskHits]) -> Attribution:
@@ -46,9 +51,13 @@ def attribute_hits(view: View, rows: Sequence[TaskHits]) -> Attribution:
 
     task = worst.task
     if _find_outlier(rows, lambda task: task.id):
-        return Attribution(task.id, f"in task {task.slot_name} on {name_node(task.node_id)}")
-    node_id = _find_outlier(rows, lambda task: task.node_id)
-    return Attribution(task.id, node_id and f"on node {name_node(node_id)}")
+        outlier = f"in task {task.slot_name} on {name_node(task.node_id)}"
+    else:
+        node_id = _find_outlier(rows, lambda task: task.node_id)
+        outlier = node_id and f"on node {name_node(node_id)}"
+    ids = frozenset(row.task.id for row in rows if row.hits > _MAX_STRAY_SHARE * row.trials)
+    other_trials = sum(row.trials for row in rows if row.task.id not in ids)
+    return Attribution(task.id, outlier, ids if other_trials >= _MIN_OTHER_TRIALS else frozenset())
 
 
 def _find_outlier(rows: Sequence[TaskHits], get_key: Callable[[Task], str]) -> str:
@@ -88,8 +97,9 @@ def is_planned_stop(view: View, service_id: str, started_ns: int) -> bool:
 
 
 def is_replaced(view: View, service_id: str, task_id: str) -> bool:
-    """Return whether a task has been removed, or has ended and has an outdated spec."""
+    """Return whether a task has been removed, or is stopped and has an outdated spec."""
     task, service = view.tasks.get(task_id), view.services.get(service_id)
     if task is None or service is None:
         return bool(task_id)
-    return task.ended_ns > 0 and task.spec != service.spec.TaskTemplate
+    is_stopped = task.ended_ns > 0 or task.desired_state > TaskState.RUNNING
+    return is_stopped and task.spec != service.spec.TaskTemplate

@@ -1,4 +1,7 @@
-"""Find the change that came just before a service's problem: the `After` of a finding.
+"""Find the change with which a service's problem began: the `After` of a finding.
+
+A change counts only if it concerns the service or a dependency, and only until the tasks that it
+has started have worked for a minute. Without such a change, a finding names no cause.
 
 Only stored state is read, so every manager finds the same change. A restricted user's view hides
 the objects of other scopes, and with them their changes.
@@ -8,14 +11,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import cache
-from heapq import nlargest
+from math import inf
 from typing import Final
 
 from msgspec import Struct
 
 from manager.orchestrator.core.crash_loops import STABLE_NS
+from manager.orchestrator.core.dependencies import collect_dependencies
 from manager.orchestrator.core.same_image import runs_same_application
 from manager.reporting.finding import format_span, join_names
+from manager.stacks.core.members import is_scaled_to_zero
 from manager.state.core.query import Rows, View
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.node import Node
@@ -27,19 +32,19 @@ from manager.state.queries.node_status import has_disk_fault, is_unreachable, is
 from manager.state.queries.releases import name_deploy
 from manager.state.queries.revisions import find_revision_number, revisions_of
 from manager.state.queries.secret_versions import T, get_kind_name, get_original_name, list_versions
-from manager.state.queries.stacks import list_revisions, list_services
+from manager.state.queries.stacks import list_revisions
 from manager.state.queries.volume_operations import list_stops
 from skep.api.reasons.tasks import TaskReason
 from skep.api.types.deploys.contents import Cause
 from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
-from skep.process.times import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time
 
 WINDOW_NS: Final = 15 * MINUTE_NS
 """How long before a problem a change may lie."""
 
-_MAX_STACK_CHANGES: Final = 200
+_SETTLE_NS: Final = MINUTE_NS
 _MAX_TASKS: Final = 500
 _DISK_NOTICE_NS: Final = 15 * SECOND_NS
 _ACTIVE_DEPLOY_STATES: Final = (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.ROLLING_BACK)
@@ -62,7 +67,7 @@ _ROTATION: Final = _Kind(handicap_s=0)
 _UPDATE: Final = _Kind(handicap_s=2)
 _CREATION: Final = _Kind(handicap_s=10, max_age_s=30)
 _NODE: Final = _Kind(handicap_s=0, delay_s=30, max_age_s=300)
-_STOP: Final = _Kind(handicap_s=0, delay_s=5, max_age_s=120)
+_STOP: Final = _Kind(handicap_s=0, delay_s=5, max_age_s=86_400)
 _EXIT: Final = _Kind(handicap_s=20, max_age_s=120)
 _OTHER_SERVICE_HANDICAP_NS: Final = 3 * SECOND_NS
 
@@ -70,28 +75,27 @@ _OTHER_SERVICE_HANDICAP_NS: Final = 3 * SECOND_NS
 class _Change(Struct, frozen=True):
     """A change that concerns `service`.
 
+    end_ns:      when the service ran with it, or had recovered from it; `inf` if that is not known.
     deploy:      the stack's revision that made it, if any.
-    is_ongoing:  it is the loss of a node, and the service still lacks the task that ran there.
+    is_ongoing:  it is the loss of a node, and no task of the service has served since.
     """
 
     kind: _Kind
     time_ns: int
     text: str
     service: Service
+    end_ns: float = inf
     deploy: StackRevision | None = None
     is_ongoing: bool = False
     node_id: str = ""
 
 
 class Explanation(Struct, frozen=True):
-    """A change in words, and its node if an event of a node came before the problem.
-
-    is_outage:  the problem began with such an event or a restore, which no rollback undoes.
-    """
+    """A change in words, and its node or its deploy if it came before the problem."""
 
     text: str = ""
     node_id: str = ""
-    is_outage: bool = False
+    deploy: StackRevision | None = None
 
 
 class RecentChanges:
@@ -100,7 +104,6 @@ class RecentChanges:
     def __init__(self, view: View) -> None:
         self._view = view
         self._list_own = cache(lambda id_: [*self._iter_changes(view.services.require(id_))])
-        self._list_in_stack = cache(self._read_stack)
         self._list_deploys = cache(lambda stack: list_revisions(view, stack) if stack else [])
 
     def explain(
@@ -117,24 +120,24 @@ class RecentChanges:
         is_local:  the problem lies within a task, such as its memory, so no node explains it.
         old_task:  the problem lies in this outdated task, which never ran the later releases.
         """
-        stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
         own = [change for change in self._list_own(service.id) if change.kind is not _EXIT]
         others = [
             change
-            for change in (self._list_in_stack(stack, get_owner(service)) if stack else ())
-            if change.service.id != service.id and change.kind is not _CREATION
+            for _, other in collect_dependencies(self._view, service)
+            if other.id != service.id and get_owner(other) == get_owner(service)
+            for change in self._list_own(other.id)
+            if change.kind is not _CREATION
         ]
-        if self._waits_for_data(service):  # its node may have left, and so have no events
+        if self._list_waiting(service):  # its node may have left, and so have no events
             own = [change for change in own if change.kind is not _ROTATION]
             others = [change for change in others if change.kind is _NODE]
         changes = [change for change in (*own, *others) if not (is_local and change.kind is _NODE)]
-        changes += [
-            _Change(_STOP, operation.stopped_ns, f"the stop for the {operation.title}", service)
-            for operation in (() if is_local else list_stops(self._view, service))
-        ]
+        changes += () if is_local else _iter_stops(self._view, service)
         if old_task is not None:
             changes = self._drop_later_releases(changes, service, old_task)
-        changes = _select_candidates(changes, started_ns, window_ns)
+        # A job first meets a change in its next run.
+        settle_ns = _SETTLE_NS if service.job is None else window_ns
+        changes = _select_candidates(changes, started_ns, window_ns, settle_ns)
 
         def rank(change: _Change) -> int:
             handicap_ns = 0 if change.service.id == service.id else _OTHER_SERVICE_HANDICAP_NS
@@ -146,14 +149,16 @@ class RecentChanges:
         text = sanitize_line(f"{_describe_change(best, changes, started_ns)}, {when}")
         if not _precedes(best, started_ns):
             return Explanation(text)
-        return Explanation(text, best.node_id, is_outage=best.kind is _NODE)
+        return Explanation(text, best.node_id, best.deploy)
 
-    def _waits_for_data(self, service: Service) -> bool:
+    def _list_tasks(self, service: Service) -> list[Task]:
+        """Return a service's tasks, unless it is so large that one node or task rarely matters."""
         tasks = self._view.tasks
-        return tasks.count(service=service.id) <= _MAX_TASKS and any(
-            task.desired_state <= TaskState.RUNNING and TaskReason.WAITS_FOR_DATA in task.reasons
-            for task in tasks.by(service=service.id)
-        )
+        return tasks.by(service=service.id) if tasks.count(service=service.id) <= _MAX_TASKS else []
+
+    def _list_waiting(self, service: Service) -> list[Task]:
+        wanted = (t for t in self._list_tasks(service) if t.desired_state <= TaskState.RUNNING)
+        return [task for task in wanted if TaskReason.WAITS_FOR_DATA in task.reasons]
 
     def _drop_later_releases(
         self, changes: list[_Change], service: Service, task: Task
@@ -173,38 +178,45 @@ class RecentChanges:
 
         return [change for change in changes if not (later and is_later_release(change))]
 
-    def _read_stack(self, stack: str, owner: str) -> list[_Change]:
-        services = [s for s in list_services(self._view, stack) if get_owner(s) == owner]
-        changes = (change for service in services for change in self._list_own(service.id))
-        return nlargest(_MAX_STACK_CHANGES, changes, key=lambda change: change.time_ns)
-
     def _iter_changes(self, service: Service) -> Iterator[_Change]:
         view, name = self._view, service.spec.Name
         deploys = self._list_deploys(service.spec.Labels.get(NAMESPACE_LABEL, ""))
+        tasks, waiting = self._list_tasks(service), self._list_waiting(service)
         for time_ns, kind, text in _iter_updates(view, service):
-            yield _Change(kind, time_ns, text, service, _find_deploy(deploys, time_ns))
+            deploy = _find_deploy(deploys, time_ns)
+            end_ns = _get_update_end_ns(service, time_ns, deploy)
+            yield _Change(kind, time_ns, text, service, end_ns, deploy)
         for time_ns, cause, text in (
             *_iter_rotations(view.secrets, service),
             *_iter_rotations(view.configs, service),
         ):
             deploy = None if cause is Cause.ROTATED else _find_deploy(deploys, time_ns)
-            yield _Change(_ROTATION, time_ns, text, service, deploy)
-        if view.tasks.count(service=service.id) > _MAX_TASKS:
-            return  # one node or task rarely matters to so large a service
-        tasks, waits_for_data = view.tasks.by(service=service.id), self._waits_for_data(service)
-        yield from _iter_data_losses(view, service, tasks if waits_for_data else ())
+            end_ns = _get_update_end_ns(service, time_ns, deploy)
+            yield _Change(_ROTATION, time_ns, text, service, end_ns, deploy)
+        served = [t for t in tasks if t.running_ns and may_get_traffic(view.nodes.get(t.node_id))]
+        yield from _iter_data_losses(view, service, waiting, served)
         for task in tasks:
             if (node := view.nodes.get(task.node_id)) is not None:
-                is_home = waits_for_data and _is_still_missing(task, node, tasks)
-                for time_ns, event in _iter_node_events(node, task, is_home=is_home):
+                is_missing = _is_still_missing(task, node, tasks)
+                for time_ns, event in _iter_node_events(
+                    node, task, is_home=is_missing and bool(waiting)
+                ):
                     text = f"the {event} of node {node.display_name}, which ran {task.slot_name}"
-                    is_ongoing = event == "loss" and _is_still_missing(task, node, tasks)
+                    end_ns = _find_recovery_ns(served, task, time_ns)
+                    is_ongoing = event == "loss" and is_missing and end_ns == inf
                     yield _Change(
-                        _NODE, time_ns, text, service, is_ongoing=is_ongoing, node_id=node.id
+                        _NODE,
+                        time_ns,
+                        text,
+                        service,
+                        end_ns,
+                        is_ongoing=is_ongoing,
+                        node_id=node.id,
                     )
             if service.job is None and _is_first_exit(task):
                 event = "a crash" if task.status.State is TaskState.FAILED else "an exit"
-                yield _Change(_EXIT, task.ended_ns, f"{event} of service {name}", service)
+                end_ns = _find_recovery_ns(served, task, task.ended_ns)
+                yield _Change(_EXIT, task.ended_ns, f"{event} of service {name}", service, end_ns)
 
 
 def get_loss_ns(node: Node | None) -> int:
@@ -215,14 +227,14 @@ def get_loss_ns(node: Node | None) -> int:
 
 
 def _select_candidates(
-    changes: Sequence[_Change], started_ns: int, window_ns: int
+    changes: Sequence[_Change], started_ns: int, window_ns: int, settle_ns: int
 ) -> list[_Change]:
     """Return the changes that may explain a problem.
 
     An ongoing loss rules out all older changes, whenever the problem began: undoing one of them
     would not bring the node back.
     """
-    fitting = [change for change in changes if _fits(change, started_ns, window_ns)]
+    fitting = [change for change in changes if _fits(change, started_ns, window_ns, settle_ns)]
     losses = [change for change in changes if change.is_ongoing]
     losses = [loss for loss in losses if _precedes(loss, started_ns)] or losses
     lost_ns = max((loss.time_ns for loss in losses), default=0)
@@ -233,9 +245,10 @@ def _precedes(change: _Change, started_ns: int) -> bool:
     return change.time_ns <= started_ns + change.kind.delay_s * SECOND_NS
 
 
-def _fits(change: _Change, started_ns: int, window_ns: int) -> bool:
+def _fits(change: _Change, started_ns: int, window_ns: int, settle_ns: int) -> bool:
     max_age_ns = change.kind.max_age_s * SECOND_NS or window_ns
-    return _precedes(change, started_ns) and started_ns - change.time_ns <= max_age_ns
+    latest_ns = min(change.time_ns + max_age_ns, change.end_ns + settle_ns)
+    return _precedes(change, started_ns) and started_ns <= latest_ns
 
 
 def _describe_age(change: _Change, started_ns: int) -> str:
@@ -265,6 +278,37 @@ def _find_deploy(deploys: Sequence[StackRevision], time_ns: int) -> StackRevisio
     return deploy if time_ns <= (deploy.progress_ns or deploy.meta.updated_ns) else None
 
 
+def _get_update_end_ns(service: Service, time_ns: int, deploy: StackRevision | None) -> float:
+    """Return when a service's tasks had all got the spec of a time, and its deploy had ended."""
+    if is_scaled_to_zero(service.spec):
+        return inf
+    ends_ns: list[float] = [time_ns]
+    status = service.update_status
+    if deploy is not None:
+        ends_ns.append(inf if deploy.state in _ACTIVE_DEPLOY_STATES else deploy.progress_ns)
+    if status is not None and from_api_time(status.StartedAt or "") <= time_ns + _SETTLE_NS:
+        ends_ns.append(from_api_time(status.CompletedAt) if status.CompletedAt else inf)
+    return max(ends_ns)
+
+
+def _find_recovery_ns(served: Sequence[Task], task: Task, time_ns: int) -> float:
+    """Return when another task first served after an event had hit `task`."""
+    stop_ns = max(time_ns, task.ended_ns)
+    others = (t for t in served if t.id != task.id and not 0 < t.ended_ns <= stop_ns)
+    return max(stop_ns, min((other.running_ns for other in others), default=inf))
+
+
+def _iter_stops(view: View, service: Service) -> Iterator[_Change]:
+    for operation in list_stops(view, service):
+        # A late clean-up also updates an operation.
+        ended_ns = min(operation.meta.updated_ns, operation.stopped_ns + WINDOW_NS)
+        text, end_ns = (
+            f"the stop for the {operation.title}",
+            inf if operation.is_active else ended_ns,
+        )
+        yield _Change(_STOP, operation.stopped_ns, text, service, end_ns)
+
+
 def _iter_updates(view: View, service: Service) -> Iterator[tuple[int, _Kind, str]]:
     name = service.spec.Name
     yield service.meta.created_ns, _CREATION, f"the creation of service {name}"
@@ -289,10 +333,12 @@ def _iter_rotations(rows: Rows[T], service: Service) -> Iterator[tuple[int, Caus
                 yield record.created_ns, record.cause, text
 
 
-def _iter_data_losses(view: View, service: Service, waiting: Sequence[Task]) -> Iterator[_Change]:
+def _iter_data_losses(
+    view: View, service: Service, waiting: Sequence[Task], served: Sequence[Task]
+) -> Iterator[_Change]:
     """Yield the cluster's restore, or else the removal of a home. Neither leaves a node's event.
 
-    waiting:  the service's tasks, if one of them waits for its data.
+    waiting:  the service's tasks that wait for their data.
     """
     state, name = view.unfiltered, service.spec.Name
     if restored_ns := max((cluster.backups_paused_ns for cluster in state.clusters), default=0):
@@ -302,8 +348,11 @@ def _iter_data_losses(view: View, service: Service, waiting: Sequence[Task]) -> 
     for claim in view.claims.by(service=name) if waiting else ():
         if claim.node_id and claim.node_id not in state.nodes:
             text = f"the removal of node {claim.hostname}, which had the data of {name}"
-            since_ns = max(task.meta.created_ns for task in waiting)
-            yield _Change(_NODE, since_ns, text, service, is_ongoing=True)
+            task = max(waiting, key=lambda task: task.meta.created_ns)
+            end_ns = _find_recovery_ns(served, task, task.meta.created_ns)
+            yield _Change(
+                _NODE, task.meta.created_ns, text, service, end_ns, is_ongoing=end_ns == inf
+            )
 
 
 def _iter_node_events(node: Node, task: Task, *, is_home: bool) -> Iterator[tuple[int, str]]:

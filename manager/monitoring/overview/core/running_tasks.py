@@ -7,7 +7,6 @@ from typing import Final, TypeAlias
 
 from manager.inventory.core.mounts import list_task_mounts
 from manager.monitoring.overview.core.crashes import describe_error
-from manager.monitoring.overview.core.recent_changes import WINDOW_NS
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.reporting.finding import FindingSubject, format_span, suggest_ps_command
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
@@ -17,8 +16,8 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
 from manager.state.queries.releases import find_release
 from manager.state.queries.revisions import find_revision_number
-from manager.state.queries.stacks import find_latest, list_revisions
-from skep.api.types.deploys.stacks import NAMESPACE_LABEL, DeployState
+from manager.state.queries.stacks import find_latest, list_deployed
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.monitoring.node_health import (
     DISK_FAILED,
     DISK_HUNG,
@@ -42,9 +41,9 @@ _SHORTAGES: Final = {
 def check_traffic(
     reporter: ServiceReporter, problems: Iterable[TrafficProblem]
 ) -> Iterator[Finding]:
-    """Report the leader's verdicts on a service's traffic."""
+    """Report the leader's verdicts on a service's traffic, unless its errors are already over."""
     view, service = reporter.view, reporter.service
-    for problem in problems:
+    for problem in (problem for problem in problems if not problem.is_undone):
         task = view.tasks.get(problem.task_id)
         old_task = task if task and task.spec != service.spec.TaskTemplate else None
         release = old_task and find_release(view, service, find_revision_number(view, old_task))
@@ -66,15 +65,15 @@ def _suggest_rollback(reporter: ServiceReporter, problem: TrafficProblem) -> str
     if problem.reason != ERROR_RATE or not stack:
         return ""
     origin = find_origin_revision(view, stack, reporter.service)
-    deployed = [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
-    if origin is None or len(deployed) < 2 or origin != find_latest(view, stack):
+    deployed = list_deployed(view, stack)
+    if (
+        len(deployed) < 2
+        or origin is None
+        or not origin == deployed[-1] == find_latest(view, stack)
+    ):
         return ""
-    has_begun_with_it = (
-        origin.meta.created_ns <= problem.started_ns <= origin.progress_ns + WINDOW_NS
-    )
-    if origin != deployed[-1] or origin.restored_number or not has_begun_with_it:
-        return ""
-    if reporter.changes.explain(reporter.service, problem.started_ns).is_outage:
+    cause = reporter.changes.explain(reporter.service, problem.started_ns)
+    if cause.deploy != origin or origin.restored_number:
         return ""
     return f"; `skep stack rollback {stack}` undoes revision {origin.number}"
 

@@ -37,7 +37,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     Name:     the object's name; "" for the cluster and the gateway.
     Command:  the command to run next.
     Since:    about when a service's problem began; "" if that is not known.
-    After:    the change that came just before the problem, such as a deploy; "" if none did.
+    After:    the change with which the problem began, such as a deploy; "" if none is known.
     TaskID:   the task whose log is most likely to explain the problem.
     ServiceID:
               that task's service; set whenever `After` or `TaskID` is.

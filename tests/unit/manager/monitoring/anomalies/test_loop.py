@@ -14,7 +14,7 @@ from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.types.monitoring.traffic import TaskTraffic, TrafficReport
 from skep.api.types.networking.gateway import RequestCount
-from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
@@ -103,6 +103,45 @@ async def test_errors_are_in_the_past_once_each_gateway_has_reported_none(leader
     (problem,) = await leader.serve(10)
 
     assert problem.message.startswith("20 % of its requests failed until 10 s ago")
+
+
+async def abort_canary(leader):
+    """Stop t1 as an outdated task. Its container has not ended yet."""
+    fields = {"desired_state": TaskState.SHUTDOWN, "spec": TaskSpec(ForceUpdate=1)}
+    await leader.cluster.store.update(
+        lambda tx: tx.tasks.update(replace(tx.tasks.require("t1"), **fields))
+    )
+    await leader.loop.judge_services()
+    return leader.verdicts.problems["web"]
+
+
+@pytest.mark.parametrize(("other_errors", "is_undone"), [(0, True), (5, False)])
+async def test_errors_are_undone_with_the_only_tasks_that_had_them(leader, other_errors, is_undone):
+    await leader.serve(60)
+    (before,) = await leader.serve(20, t1=count(25, 25), t2=count(25, other_errors))
+
+    (after,) = await abort_canary(leader)
+
+    assert (before.is_undone, after.is_undone) == (False, is_undone)
+
+
+async def test_errors_are_not_undone_if_no_other_task_has_served(leader):
+    idle = {task.id: RequestCount() for task in TASKS}
+    await leader.serve(20, **idle | {"t1": count(25, 25)})
+
+    (problem,) = await abort_canary(leader)
+
+    assert not problem.is_undone
+
+
+async def test_errors_that_outlast_their_tasks_are_not_undone(leader):
+    await leader.serve(60)
+    await leader.serve(20, t1=count(25, 25))
+    await abort_canary(leader)
+
+    (problem,) = await leader.serve(10, t1=RequestCount(), t2=count(25, 25))
+
+    assert not problem.is_undone
 
 
 async def test_time_of_the_last_error_is_kept_although_it_is_no_problem(leader):

@@ -17,7 +17,7 @@ from skep.api.types.container_spec import ContainerSpec, SecretReference
 from skep.api.types.deploys.stacks import DeployState
 from skep.api.types.monitoring.overview import FindingLevel
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.services import ReplicatedService, ServiceMode
+from skep.api.types.services import ReplicatedService, ServiceMode, UpdateStatus
 from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS, to_api_time
 from tests.fakes.small_cluster import worker_node
@@ -31,7 +31,14 @@ async def _deploy(shop):
     await shop.put(SECRET)
     await shop.add_service("web", WEB)
     await shop.add_service("db")
+    await depend_on(shop, "db")
     shop.wait(7200)
+
+
+async def depend_on(shop, name):
+    web = shop.view.services.require("web")
+    labels = web.spec.Labels | {"skep.depends_on": name}
+    await shop.put(replace(web, spec=replace(web.spec, Labels=labels)))
 
 
 def describe(shop, after_s=12, view=None):
@@ -91,12 +98,45 @@ async def test_secret_that_the_reader_may_not_list_is_not_named(shop):
     assert describe(shop, view=ScopedView(shop.view.state, {"shop"}, (), {"secret": ()})) == ""
 
 
-@pytest.mark.parametrize("fields", [{"stack": "blog"}, {"owner": "blog"}])
-async def test_service_of_another_stack_or_owner_is_not_named(shop, fields):
+@pytest.mark.parametrize("fields", [{}, {"stack": "blog"}, {"owner": "blog"}])
+async def test_service_that_it_does_not_need_is_not_named(shop, fields):
     await shop.add_service("other", **fields)
     await update(shop, "other")
 
     assert describe(shop) == ""
+
+
+async def test_dependency_of_another_owner_is_not_named(shop):
+    await shop.add_service("other", owner="blog")
+    await depend_on(shop, "other")
+    await update(shop, "other")
+
+    assert describe(shop) == ""
+
+
+async def test_rotation_counts_only_until_its_tasks_have_worked_for_a_minute(shop):
+    await rotate(shop)
+    web = shop.view.services.require("web")
+    status = UpdateStatus(StartedAt=to_api_time(shop.cluster.now_ns))
+    await shop.put(replace(web, update_status=status))
+    shop.wait(300)
+    assert describe(shop, 0) == "the rotation of secret password (version 2), 5 min earlier"
+
+    status = replace(status, CompletedAt=to_api_time(shop.cluster.now_ns))
+    await shop.put(replace(web, update_status=status))
+
+    assert describe(shop, 30) == "the rotation of secret password (version 2), 5 min earlier"
+    assert describe(shop, 180) == ""
+
+
+async def test_update_after_a_problem_does_not_prolong_an_earlier_rotation(shop):
+    await rotate(shop)
+    shop.wait(300)
+    status = UpdateStatus(StartedAt=to_api_time(shop.cluster.now_ns))
+
+    await shop.put(replace(shop.view.services.require("web"), update_status=status))
+
+    assert describe(shop, -60) == ""
 
 
 async def test_stopped_database_is_named(shop):
@@ -142,14 +182,14 @@ async def test_restart_of_a_node_is_named(shop):
 async def test_crash_loop_is_dated_by_its_first_crash(shop):
     await rotate(shop)
     task = shop.view.tasks.require("t1")
-    for _ in range(9):
-        shop.wait(120)
+    for run_s in (45, *[120] * 8):
+        shop.wait(run_s)
         task = await shop.crash(task)
     shop.wait(1)
     await shop.end(task, "exit (1)")
 
     assert {finding.After for finding in shop.list_problems()} == {
-        "the rotation of secret password (version 2), 2 min earlier"
+        "the rotation of secret password (version 2), 45 s earlier"
     }
 
 
@@ -173,6 +213,26 @@ async def lose_database(shop, task_id="t2", **replacement):
 
 
 LOSS = "the loss of node host-w2, which ran db.1"
+
+
+async def test_lost_node_counts_only_until_the_replacement_has_worked_for_a_minute(shop):
+    await lose_database(shop, node_id="w1")
+
+    assert (describe(shop), describe(shop, 180)) == (f"{LOSS}, 12 s earlier", "")
+
+
+async def test_lost_node_does_not_explain_later_problems_while_another_replica_serves(shop):
+    await shop.start(shop.view.services.require("db"), slot=2)
+    await lose_database(shop)
+
+    assert (describe(shop), describe(shop, 180)) == (f"{LOSS}, 12 s earlier", "")
+
+
+async def test_lost_node_of_a_service_that_it_does_not_need_is_not_named(shop):
+    await depend_on(shop, "")
+    await lose_database(shop)
+
+    assert describe(shop) == ""
 
 
 async def test_rotation_does_not_explain_a_wait_for_data(shop):

@@ -54,6 +54,13 @@ async def test_reports_about_other_nodes_tasks_and_unknown_faults_are_ignored(sh
     assert shop.list_problems(**reported(TaskProblem(task_id="t1", fault="new", since_ns=1))) == []
 
 
+async def test_errors_that_ended_with_their_tasks_are_no_problem(shop):
+    await shop.add_service("web")
+    errors = TrafficProblem(reason=ERROR_RATE, level=FindingLevel.ERROR, started_ns=1, message="x")
+
+    assert shop.list_problems(traffic_problems={"web": [replace(errors, is_undone=True)]}) == []
+
+
 async def test_problems_are_shown_only_in_their_scope(shop):
     await shop.add_service("web")
     errors = TrafficProblem(reason=ERROR_RATE, level=FindingLevel.ERROR, started_ns=1, message="x")
