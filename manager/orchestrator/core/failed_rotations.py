@@ -108,7 +108,12 @@ def has_own_failure(task: Task) -> bool:
     if task.reload is not None and task.reload.failed_ns > 0:
         return True
     has_ended = task.status.State in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
-    return has_ended and not (died_with_node(task) or TaskReason.DISK_FULL in task.reasons)
+    return has_ended and not has_node_fault(task)
+
+
+def has_node_fault(task: Task) -> bool:
+    """Return whether a task has died with its node, or for a full disk."""
+    return died_with_node(task) or TaskReason.DISK_FULL in task.reasons
 
 
 def has_worked(task: Task, now_ns: int) -> bool:

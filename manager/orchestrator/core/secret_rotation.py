@@ -11,7 +11,7 @@ from manager.orchestrator.core.actions import UndoRotation
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
-from manager.orchestrator.core.failed_rotations import has_own_failure, is_try_of
+from manager.orchestrator.core.failed_rotations import has_node_fault, has_own_failure, is_try_of
 from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.update_progress import (
@@ -77,7 +77,10 @@ def undo_failed_rotation(draft: ServiceDraft) -> bool:
         return False
     policy = update_policy(draft.service.spec, is_rollback=False)
     for tasks in draft.slots().values() if policy.action is not FailureAction.CONTINUE else ():
-        tries = [task for task in tasks if is_try_of(version, task) and not task.attempt]
+        tries = [task for task in tasks if is_try_of(version, task)]
+        # The first attempt decides. If its node was at fault, its restart takes its place.
+        deciding = {0, *(task.attempt + 1 for task in tries if has_node_fault(task))}
+        tries = [task for task in tries if task.attempt in deciding]
         failed = [t for t in tries if has_failed_early(t, policy) and has_own_failure(t)]
         if failed:
             cause = describe_failure(failed[0])

@@ -215,11 +215,14 @@ async def test_status_does_not_report_a_rotation_that_a_user_has_rolled_back(clu
     assert (list_values(cluster), await list_problems(cluster)) == ([b"first"] * 2, [])
 
 
-def reject_next_task(cluster):
+def reject_next_task(cluster, count=1):
     engine = cluster.leader.engine
 
     async def create(*_):
-        del engine.create
+        nonlocal count
+        count -= 1
+        if not count:
+            del engine.create
         raise NoSpaceLeft("no space left on device")
 
     engine.create = create
@@ -250,6 +253,21 @@ async def test_task_that_a_full_disk_rejects_undoes_no_rotation_during_a_rollout
     state, _ = await rotate(cluster, b"second")
 
     assert (state, list_values(cluster)) == ("done", [b"second"] * 2)
+    deploying.cancel()
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(("value", "count"), [(b"wrong", 1), (b"fatal", 1), (b"fatal", 8)])
+@simulated(managers=1)
+async def test_wrong_secret_is_undone_after_tries_on_a_full_disk(cluster, value, count):
+    deploying = await start_rollout(cluster, await install(cluster, labels=GATE, replicas=1))
+    reject_next_task(cluster, count)
+
+    await cluster.request("POST", "/secrets/key/rotate", {"Data": value})
+    await asyncio.sleep(300)
+
+    assert (list_values(cluster), await list_problems(cluster)) == ([b"first"] * 2, [UNDONE])
+    assert (await wait_for_rotation(cluster))[0] == "rolled back"
     deploying.cancel()
 
 
