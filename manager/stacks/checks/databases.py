@@ -43,7 +43,7 @@ from manager.trust.core.checks import get_image
 from skep.api.databases import get_program_image, is_within
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import find_source, list_sources
-from skep.api.labels.table.databases import DATABASE, DatabaseKind
+from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, DatabaseKind
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
 from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH
@@ -274,6 +274,22 @@ def check_storage(comparison: Comparison) -> Iterator[Remark]:
             )
 
 
+def check_paths(comparison: Comparison) -> Iterator[Remark]:
+    """Warn of a label that names another folder than the server's options or variables do."""
+    for name in comparison.declared_names:
+        spec = comparison.after.get(name)
+        database = spec and find_service_database(comparison.tx, spec, comparison.find_image(spec))
+        # A script or a configuration file may override these settings.
+        if not database or database.explain_unusual_server():
+            continue
+        if database.configured_path not in ("", database.path):
+            yield Remark.warning(
+                f"service {name}",
+                f"{DATABASE_PATH} names {database.path}, but the server keeps its data in "
+                f"{database.configured_path}: correct or remove the label, which backups follow",
+            )
+
+
 def check_member_storage(comparison: Comparison) -> Iterator[Remark]:
     """Block a group whose image would keep the data out of the volume that is mounted above it."""
     for name, new in comparison.after.items():
@@ -329,6 +345,27 @@ def _iter_redis_hazards(
             "first let the running server write that file, as with `redis-cli config set "
             "appendonly yes`, and wait until it has finished",
         ).as_blocking(written[0], file)
+    elif (
+        comparison.rules.reads_redis_configs
+        and None in (old_file, new_file)
+        and _list_redis_inputs(old) != _list_redis_inputs(new)
+    ):
+        path = find_config_path(_join_command(new if new_file is None else old))
+        yield Remark.note(
+            "database",
+            f"service {new.Name}",
+            f"Skep cannot read {path}, so it does not know whether the new settings load the file "
+            "that has the data",
+            "if they load another file, first let the running server write it",
+        )
+
+
+def _list_redis_inputs(spec: ServiceSpec) -> list[object]:
+    """Return the parts of a spec that choose Redis's files: its options, and its file's origin."""
+    command, template = _join_command(spec), spec.TaskTemplate
+    path = find_config_path(command)
+    mounts = [(m.Source, m.Target) for m in list_mounts(template) if is_within(path, m.Target)]
+    return [parse_options(command), path, find_source(template, path) or mounts or get_image(spec)]
 
 
 def _read_redis_config(comparison: Comparison, spec: ServiceSpec) -> dict[str, str] | None:

@@ -73,6 +73,7 @@ CHECKS: Final = (
     _Check(backups.check_dumps, _DEPLOY, _When.VALID),
     _Check(downtime.check_updates, _ALL, _When.ALWAYS),
     _Check(downtime.check_outages, _ALL, _When.ALWAYS),
+    _Check(databases.check_paths, _DEPLOY, _When.VALID),
     _Check(databases.check_first_starts, _DEPLOY, _When.ALWAYS),
     _Check(renames.check_new_stack, _DEPLOY, _When.VALID),
     _Check(mounts.check_mounts, _REVISION, _When.CHANGED),

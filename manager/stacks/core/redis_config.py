@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+_SETTINGS: Final = ("appendonly", "appenddirname", "appendfilename", "dbfilename", "save")
 _OPTION: Final = re.compile(r"""--([a-z]+)(?:[\s'"]+([\w.][\w.-]*))?""")
 _SERVER: Final = re.compile(r"(?:redis|valkey)-server\s*")
 _PATH: Final = re.compile(r"""['"]?(/[^\s'";]+)""")
@@ -13,8 +14,8 @@ _DIRECTIVE: Final = re.compile(r"""^[ \t]*([a-zA-Z]+)[ \t]+['"]?([\w.-]*)""", re
 
 
 def parse_options(command: str) -> dict[str, str]:
-    """Return the settings in a command, which take precedence over its configuration file."""
-    return dict(_OPTION.findall(command))
+    """Return these settings from a command. They take precedence over its configuration file."""
+    return {name: value for name, value in _OPTION.findall(command) if name in _SETTINGS}
 
 
 def find_config_path(command: str) -> str:

@@ -73,12 +73,14 @@ class DeclaredDatabase(Struct, frozen=True, dict=True):
     @property
     def path(self) -> str:
         """The server's folder, or SQLite's file; "" if it is unknown."""
-        path = (
-            DATABASE_PATH.read(self.labels)
-            or self._find_option(self.recipe.path_options)
-            or self._variables.get(self.recipe.path_variable, "")
-        )
-        return clean_target(path) if path.startswith("/") else self.recipe.path
+        return DATABASE_PATH.read(self.labels) or self.configured_path or self.recipe.path
+
+    @property
+    def configured_path(self) -> str:
+        """The folder that the server's options or variables name; "" if they name none."""
+        option = self._find_option(self.recipe.path_options)
+        path = option or self._variables.get(self.recipe.path_variable, "")
+        return clean_target(path) if path.startswith("/") else ""
 
     @property
     def is_outside_volumes(self) -> bool:

@@ -447,6 +447,25 @@ def test_contradictory_declaration_is_refused(shop, spec, error):
     assert error in str(shop.plan(stack(spec)).Errors)
 
 
+@pytest.mark.parametrize(
+    ("path", "container", "count"),
+    [
+        (f"{FOLDER}/pgdta", {"Env": [f"PGDATA={FOLDER}/pgdata"]}, 1),
+        (f"{FOLDER}/pgdta", {"Args": ["mysqld", f"--datadir={FOLDER}/pgdata"]}, 1),
+        (f"{FOLDER}/pgdata", {"Env": [f"PGDATA={FOLDER}/pgdata/"]}, 0),
+        (f"{FOLDER}/own", {"Env": [f"PGDATA={FOLDER}"], "Command": ["/start.sh"]}, 0),
+        (f"{FOLDER}/own", {}, 0),
+    ],
+)
+def test_plan_warns_of_a_path_that_the_servers_settings_contradict(shop, path, container, count):
+    kind = "mysql" if "Args" in container else "postgres"
+    spec = with_container(database(kind, labels={"skep.database.path": path}), **container)
+
+    warnings = shop.plan(stack(spec)).Warnings
+
+    assert sum(f"keeps its data in {FOLDER}/pgdata" in text for text in warnings) == count
+
+
 def test_none_ends_the_guess(shop):
     assert shop.plan(stack(database("", count=2))).Errors
     assert shop.deploy(stack(database("none", count=2))) is S.DEPLOYED
@@ -557,6 +576,24 @@ def test_config_with_which_redis_starts_empty_blocks_the_deploy(shop, old, new, 
     shop.deploy(configured_redis(old))
 
     assert len(shop.list_stops(configured_redis(new, options))) == count
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "options", "count"),
+    [
+        (None, "appendonly yes", "", 1),
+        ("appendonly yes", None, "", 1),
+        (None, None, "--appendonly no", 1),
+        (None, None, "--maxmemory 1gb", 0),
+        ("port 6379", "port 6380", "", 0),
+    ],
+)
+def test_plan_notes_a_change_of_redis_that_it_cannot_judge(shop, old, new, options, count):
+    shop.deploy(configured_redis(old))
+
+    notes = shop.plan(configured_redis(new, options)).Notes
+
+    assert sum("cannot read /etc/redis.conf" in note.Message for note in notes) == count
 
 
 def test_config_of_redis_is_not_read_with_older_defaults(shop):
