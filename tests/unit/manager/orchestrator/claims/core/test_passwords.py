@@ -1,5 +1,6 @@
 """A database's data remembers its passwords, so that a former one returns only on request."""
 
+from contextlib import closing
 from functools import partial
 
 import pytest
@@ -27,6 +28,7 @@ from skep.api.types.services import UpdateConfig
 from tests.stateful.specs import replicas, with_container
 from tests.unit.manager.access.admission.harness import Teams
 from tests.unit.manager.data.groups import Groups, group
+from tests.unit.manager.data.restores.world import Restores
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.stacks.databases import FOLDER, database, list_keys, release, rotate
 from tests.unit.manager.stacks.harness import BROKEN, stack
@@ -324,6 +326,20 @@ def test_first_password_outlasts_many_rotations(shop, monkeypatch):
 
     with pytest.raises(Conflict, match="former password"):
         rotate(shop, b"leaked")
+
+
+def test_restore_of_older_data_keeps_the_present_password_and_the_former_ones():
+    with closing(Restores()) as world:
+        db = database(mount=volume("shop_pg", FOLDER))
+        world.back_up("shop_pg")
+        world.run(with_password("leaked", db))
+        world.update("db", with_password("new", world.get("db").spec))
+        world.wait(60)
+
+        assert world.restore("shop_pg", Replace=True).phase == "completed"
+
+        with pytest.raises(Conflict, match="former password"):
+            world.update("db", with_password("leaked", world.get("db").spec))
 
 
 def test_refusal_confirms_no_guess_of_another_scope():
