@@ -132,7 +132,7 @@ def apply_rollback(
         with_revision_spec(tx, service, number, image, keep_current_secrets=keeps_current_secrets),
         update_status=manual_rollback_status(tx.now_ns),
     )
-    if not restores_secrets:
+    if keeps_current_secrets:
         reject_former_passwords(tx, service, updated)
     if is_immediate:
         if tx.schema < IMMEDIATE_ROLLBACKS.schema:

@@ -33,7 +33,11 @@ from manager.orchestrator.claims.core.passwords import reject_former_passwords
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.job_overlap import run_if_forced
-from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
+from manager.orchestrator.core.kept_secrets import (
+    describe_kept_secrets,
+    find_rollback_spec,
+    keeps_secrets,
+)
 from manager.orchestrator.core.overlap import (
     check_overlap,
     keep_unset_order,
@@ -327,7 +331,8 @@ async def roll_back_service(
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)
         rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)
-        reject_former_passwords(tx, service, rolled_back)
+        if keeps_secrets(tx, service):  # otherwise a rollback restores everything, as in Docker
+            reject_former_passwords(tx, service, rolled_back)
         if previous != service.previous_spec:  # a modified spec needs a new spec version
             rolled_back = replace(rolled_back, spec_version=next_spec_version(service))
         record_revision(

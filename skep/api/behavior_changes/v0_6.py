@@ -188,7 +188,7 @@ FORMER_PASSWORDS: Final = _gated(
     "a rotation, or a service's creation, update or rollback, with a declared database's former "
     "password",
     "sets that password in the database again",
-    "is refused, except for `skep secret rollback` and `--restore-secrets`",
+    "is refused, except for a rollback that restores secrets",
     affects=services(predicates.has_database_recipe),
 )
 PASSWORD_COPIES: Final = _stack_default(

@@ -226,9 +226,8 @@ def test_update_may_bring_the_present_password_or_a_new_one(rotated, password):
 
 
 def test_service_returns_to_a_revisions_password_only_on_request(shop):
-    shop.deploy(stack(with_password("first")), Defaults=StackDefaults.V0_3)
-    shop.update("db", with_password("second", shop.get("db").spec))
-    shop.wait(60)
+    shop.deploy(stack(with_password("first")))
+    shop.deploy(release(b"second"))
     roll_back = partial(roll_back_to_revision, shop.env, "shop_db", 1, SYSTEM)
 
     with pytest.raises(Conflict, match="former password"):
@@ -249,7 +248,7 @@ def test_rollback_of_a_stopped_database_keeps_the_password_of_its_clients(shop):
 
 
 def test_update_that_has_not_succeeded_can_be_rolled_back(shop):
-    shop.deploy(stack(with_password("first")), Defaults=StackDefaults.V0_3)
+    shop.deploy(stack(with_password("first")))
     spec = with_password("second", shop.get("db").spec)
     shop.update("db", replace(spec, UpdateConfig=UpdateConfig(Monitor=600 * 10**9)))
     shop.wait(60)
