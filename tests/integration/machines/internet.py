@@ -52,11 +52,16 @@ class Internet:
     pebble: Pebble
 
 
+def offer_wheels(fleet):
+    """Give the laptop's pip the wheels for a build of the servers' packages."""
+    wheels = {str(download_wheels(server.system)) for server in fleet.servers}
+    fleet.variables |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": " ".join(wheels)}
+
+
 @contextmanager
 def serve_internet(fleet):
     """Serve the images of examples/shop and an ACME CA to the servers, and wheels to the laptop."""
-    wheels = {str(download_wheels(server.system)) for server in fleet.servers}
-    fleet.variables |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": " ".join(wheels)}
+    offer_wheels(fleet)
     folder = fleet.home.parent / "internet"
     folder.mkdir()
     authority = make_certificate("Test internet", is_authority=True)

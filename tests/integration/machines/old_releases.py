@@ -1,11 +1,12 @@
 """Install earlier releases on the fleet's servers, in the way that each release was installed."""
 
+import os
 import shutil
 import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.integration.cluster.releases import RELEASES, unpack_release
+from tests.integration.cluster.releases import RELEASES, find_python, unpack_release
 from tests.integration.node.debian import ROOTFS_CACHE
 from tests.integration.node.node import answers_ping
 from tests.suite.namespaces import machine_network
@@ -43,7 +44,9 @@ def build_old_package(version, system):
         with tempfile.TemporaryDirectory(dir=ROOTFS_CACHE) as folder, machine_network():
             source = unpack_release(RELEASES[version], version, Path(folder))
             shutil.rmtree(next(source.glob("*.dist-info")))
-            subprocess.run([source / "packaging/deb/build.sh", system], check=True)
+            # Some libraries of the earlier releases have no build for the newest Python.
+            variables = os.environ | {"PYTHON": find_python(source)}
+            subprocess.run([source / "packaging/deb/build.sh", system], env=variables, check=True)
             next(source.glob("dist/*.deb")).rename(cached)
     return cached
 

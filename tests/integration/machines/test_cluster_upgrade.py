@@ -11,6 +11,7 @@ import pytest
 from skep.process.version import installed_version
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.machines.fleet import boot_fleet
+from tests.integration.machines.internet import offer_wheels
 from tests.integration.machines.old_releases import build_old_package, install_release
 from tests.integration.machines.released_client import format_wheel_address, publish
 from tests.integration.node.debian import package_for
@@ -176,6 +177,7 @@ def test_upgrade_of_locked_managers_on_two_systems_stops_at_a_broken_node_and_re
 @pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
 def test_upgrade_builds_the_package_in_the_clone(version):
     with old_cluster(version, "debian12", "debian12", "debian12", managers=2) as fleet:
+        offer_wheels(fleet)
         spec = get_swarm_spec(fleet.servers[0])
         fleet.run("docker context create shop --docker host=ssh://admin@node1")
         fleet.run("docker context use shop")
