@@ -12,6 +12,7 @@
     core/image_volumes.py  drops the claim on an image's volume that no task has run well with
     core/architectures.py  keeps a declared database's files on one processor architecture
     core/passwords.py    keeps a former password from returning to a database's data
+    core/initial_settings.py  compares the settings that a database reads only at its first start
     core/groups.py       keeps a replication group's members apart, and guards the group's end
     core/member_data.py  lists each member's volumes, and finds the members with current data
     core/setbacks.py     marks the homes on a disk that has gone back in time

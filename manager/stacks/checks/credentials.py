@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from itertools import product
 
 from manager.orchestrator.claims.core.hazards import serves_database
+from manager.orchestrator.claims.core.initial_settings import is_init_variable
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.core.versions import find_superseded_version
 from manager.stacks.checks.comparison import Comparison
-from manager.stacks.checks.databases import is_init_variable
 from manager.stacks.core.remarks import Remark
 from manager.stacks.credentials.decision import describe_guess
 from manager.stacks.credentials.secrets import DATABASE_HINT, has_persistent_data

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from pathlib import PurePosixPath
 from typing import Final
 from urllib.parse import quote
 
-from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.hazards import runs_database
+from manager.orchestrator.claims.core.initial_settings import POSTGRES_IDENTITY, compare_databases
 from manager.orchestrator.claims.core.passwords import Mismatch, iter_mismatches
 from manager.orchestrator.core.database_passwords import list_managed_passwords
 from manager.stacks.checks.comparison import Comparison
@@ -40,25 +38,16 @@ from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
-from skep.api.databases import get_program_image, is_within
+from skep.api.databases import is_within
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import find_source, list_sources
-from skep.api.labels.table.databases import DATABASE, DATABASE_PATH, DatabaseKind
+from skep.api.labels.table.databases import DATABASE_PATH
 from skep.api.mount_targets import clean_target
 from skep.api.recipes.declared import find_database
 from skep.api.recipes.versions import FIRST_WITH_VERSIONED_PATH
 from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.services import ServiceSpec
 
-# An env file often serves the whole stack, so each database is judged by its own variables only.
-_POSTGRES: Final = re.compile(r"postg|pgvector|timescale|pgdata")
-_INIT_VARIABLES: Final = {
-    _POSTGRES: re.compile(r"POSTGRES(QL)?_(PASSWORD|USER(NAME)?|DB|DATABASE)"),
-    re.compile(r"mysql|mariadb|percona"): re.compile(
-        r"(MYSQL|MARIADB)_((ROOT_)?PASSWORD|USER|DATABASE)"
-    ),
-    re.compile(r"mongo|/data/db"): re.compile(r"MONGO_INITDB_ROOT_(USERNAME|PASSWORD)"),
-}
 _MISMATCHES: Final = {
     Mismatch.FORMER: "the value is a former password of that database, and may have leaked",
     Mismatch.NEW: "the value differs from the password that the database had at its removal",
@@ -68,46 +57,6 @@ _MISMATCHES: Final = {
 _DEFAULT_PGDATA: Final = "/var/lib/postgresql/data"
 _DATA_OPTION: Final = re.compile(r"(?:^|\s)(?:-D|--datadir|--dbpath|--dir)[= ]\s*(/[^\s;]*)")
 _REDIS: Final = re.compile(r"redis|valkey")
-
-
-def is_init_variable(name: str) -> bool:
-    """Return whether a known database reads a variable only when it creates its files."""
-    return any(pattern.fullmatch(name) for pattern in _INIT_VARIABLES.values())
-
-
-class DatabaseChange(Struct, frozen=True):
-    """The variables of a database that keeps its files, before and after a change of its spec.
-
-    settings:   the initial settings that change, and that the user must change in the server.
-    passwords:  the passwords that change, and that the new task sets in the server.
-    """
-
-    identity: str
-    before: Mapping[str, str]
-    after: Mapping[str, str]
-    settings: list[str]
-    passwords: list[str]
-
-    @property
-    def has_manual_password(self) -> bool:
-        """Whether the user must change a password in the server."""
-        return any(name.endswith("PASSWORD") for name in self.settings)
-
-
-def compare_databases(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> DatabaseChange | None:
-    """Return the change between two specs; None unless a database keeps its files."""
-    if old == new or not _keeps_files(tx, old, new):
-        return None
-    before, after = read_variables(tx, old), read_variables(tx, new)
-    identity = DATABASE.find(new.Labels) or DATABASE.find(old.Labels) or _guess_kind(old, before)
-    if identity in ("", DatabaseKind.NONE):
-        return None
-    names = _list_changed_settings(identity, before, after)
-    # Without the old spec's recipe, no rollback would set the former password again.
-    managed = {*list_managed_passwords(old)} & {*list_managed_passwords(new)}
-    return DatabaseChange(
-        identity, before, after, sorted({*names} - managed), sorted({*names} & managed)
-    )
 
 
 def check_files_and_accounts(comparison: Comparison) -> Iterator[Remark]:
@@ -392,43 +341,11 @@ def _digest_values(tx: Transaction, spec: ServiceSpec, names: list[str]) -> str:
     return compute_keyed_digest(tx, "\0".join(values).encode())
 
 
-def _keeps_files(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> bool:
-    old_sources, new_sources = (
-        {m.Source for m in list_mounts(s.TaskTemplate) if not m.ReadOnly and m.Type != "tmpfs"}
-        for s in (old, new)
-    )
-    return bool(old_sources & new_sources or tx.claims.count(unnamed=f"{new.Name}.1"))
-
-
-def _guess_kind(spec: ServiceSpec, variables: Mapping[str, str]) -> str:
-    """Return a text that names a service's kind of database; "" if the service runs none."""
-    targets = [mount.Target for mount in list_mounts(spec.TaskTemplate) if not mount.ReadOnly]
-    if any(map(PurePosixPath(variables.get("PGDATA", "")).is_relative_to, targets)):
-        return "pgdata"
-    image = get_program_image(get_image(spec), spec.Labels)
-    return " ".join([image, *targets]) if runs_database(spec) else ""
-
-
 def _find_directory(spec: ServiceSpec, variables: Mapping[str, str], identity: str) -> str:
     if option := _DATA_OPTION.search(_join_command(spec)):
         return clean_target(option[1])
-    is_postgres = _POSTGRES.search(identity)
+    is_postgres = POSTGRES_IDENTITY.search(identity)
     return clean_target(variables.get("PGDATA") or _DEFAULT_PGDATA) if is_postgres else ""
-
-
-def _list_changed_settings(
-    identity: str, before: Mapping[str, str], after: Mapping[str, str]
-) -> list[str]:
-    """Return the initial settings that get another value. A removed variable does no harm."""
-    user = before.get("POSTGRES_USER", "postgres")
-    renamed = {name.replace("MYSQL_", "MARIADB_"): value for name, value in before.items()}
-    known = {"POSTGRES_USER": user, "POSTGRES_DB": user, **renamed, **before}
-    patterns = [names for kind, names in _INIT_VARIABLES.items() if kind.search(identity)]
-    return sorted(
-        name
-        for name, value in after.items()
-        if value != known.get(name, "") and any(pattern.fullmatch(name) for pattern in patterns)
-    )
 
 
 def has_password(tx: Transaction, spec: ServiceSpec, password: str, except_in: str = "") -> bool:

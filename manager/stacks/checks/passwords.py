@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from manager.orchestrator.claims.core.initial_settings import DatabaseChange, compare_databases
 from manager.orchestrator.core.database_passwords import list_password_variables
 from manager.stacks.checks.comparison import Comparison
 from manager.stacks.checks.databases import (
-    DatabaseChange,
-    compare_databases,
     has_password,
     hide_foreign_contents,
 )

@@ -9,8 +9,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.data.major_upgrades.core.start import build_operation
+from manager.orchestrator.claims.core.initial_settings import compare_databases
 from manager.stacks.checks.comparison import Comparison
-from manager.stacks.checks.databases import compare_databases
 from manager.stacks.core.remarks import Remark, RemarkLevel, build_data_hazard
 from manager.state.objects.major_upgrade import MajorUpgrade, UpgradePlan
 from manager.state.queries.database_versions import find_data_version, find_spec_version
