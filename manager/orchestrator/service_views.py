@@ -16,6 +16,7 @@ from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.exclusive_jobs import describe_earlier_attempt, is_exclusive_job
 from manager.orchestrator.core.failed_rotations import find_working_versions
 from manager.orchestrator.core.immediate import is_rolling_back_immediately
+from manager.orchestrator.core.kept_versions import explain_kept_version
 from manager.orchestrator.core.omitted_slots import OmittedSlots
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.core.readiness import choose_check
@@ -89,6 +90,7 @@ def build_service_view(
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     stable = find_stable_service(view, service)
     check = choose_check(view, service, has_rollout=rollout is not None)
+    previous = service.previous_spec
     return ServiceView(
         service=service,
         tasks=tasks,
@@ -122,6 +124,7 @@ def build_service_view(
         guards_stop_first=check is not None
         and not keeps_old_behavior(view, service.spec, FIRST_TRIES),
         working_versions=find_working_versions(view, service, stable, tasks),
+        kept_version=explain_kept_version(view, service, previous) if previous else "",
         pinned_task_ids=frozenset(task.id for task in tasks if _waits_for_data(view, task)),
         needed_task_ids=frozenset(
             t.id

@@ -13,6 +13,7 @@ from manager.orchestrator.core.kept_secrets import (
     with_current_secrets,
 )
 from manager.orchestrator.core.kept_variables import with_current_variables
+from manager.orchestrator.core.kept_versions import reject_other_version
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import record_service_change, supersede_rollout
@@ -103,7 +104,8 @@ async def roll_back_to_revision(
     The replica count and the service's labels, other than task labels, are preserved.
     restores_secrets: whether to restore the revision's secret versions; None for the default.
     is_immediate: replace all tasks at once, skipping update delays and connection draining.
-    Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
+    Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage,
+             FailedPrecondition.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)
     return await env.store.update(
@@ -132,6 +134,7 @@ def apply_rollback(
         with_revision_spec(tx, service, number, image, keep_current_secrets=keeps_current_secrets),
         update_status=manual_rollback_status(tx.now_ns),
     )
+    reject_other_version(tx, service, updated.spec)
     if keeps_current_secrets:
         reject_former_passwords(tx, service, updated)
     if is_immediate:

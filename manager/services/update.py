@@ -38,6 +38,7 @@ from manager.orchestrator.core.kept_secrets import (
     find_rollback_spec,
     keeps_secrets,
 )
+from manager.orchestrator.core.kept_versions import reject_other_version
 from manager.orchestrator.core.overlap import (
     check_overlap,
     keep_unset_order,
@@ -305,7 +306,7 @@ async def roll_back_service(
     """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
 
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, NoPreviousSpec, PublishedPortTaken,
-             ReferencesMissing, UntrustedImage.
+             ReferencesMissing, UntrustedImage, FailedPrecondition.
     """
     current = await find_current_service(env, ref)
     is_abort = active_rollout(env.store.view(), current.id) is not None
@@ -324,6 +325,7 @@ async def roll_back_service(
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
         previous = find_rollback_spec(tx, service, is_manual=True)
+        reject_other_version(tx, service, previous)
         check_image_exists(tx, service, previous)
         check_references(tx, previous)
         check_member_secret(tx, service.spec, previous)

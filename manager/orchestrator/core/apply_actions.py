@@ -28,6 +28,7 @@ from manager.orchestrator.core.actions import (
 )
 from manager.orchestrator.core.failed_rotations import list_working_ids, undo_rotation
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
+from manager.orchestrator.core.kept_versions import explain_kept_version
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.spec_versions import keep_count, next_spec_version
@@ -40,6 +41,7 @@ from manager.state.queries.revisions import ROLLBACK_AUTHOR, delete_revisions, r
 from manager.state.queries.task_state import reject_task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.guards import keep_guards
+from skep.api.types.services import UpdateStatus
 from skep.api.types.tasks import TaskState
 
 _TEMPLATE_FIELDS = attrgetter(
@@ -117,6 +119,27 @@ def _reload_task(tx: Transaction, action: ReloadTask) -> None:
         )
 
 
+def _roll_back(tx: Transaction, service: Service, status: UpdateStatus) -> None:
+    assert service.previous_spec is not None, "a rollback is planned only with a previous spec"
+    if explain_kept_version(tx, service, service.previous_spec):
+        return  # a task has become healthy since the plan; the next plan pauses the update
+    try:
+        previous = keep_guards(service.spec, find_rollback_spec(tx, service))
+    except InvalidSpec:
+        return  # a guard is newer than the plan; the next plan pauses the update
+    rolled_back = replace(
+        service,
+        spec=keep_count(service, previous),
+        spec_version=service.previous_spec_version
+        if previous == service.previous_spec
+        else next_spec_version(service),
+        registry_auth=service.previous_registry_auth,
+        previous_spec=None,
+        update_status=status,
+    )
+    record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
+
+
 def _apply_service_action(
     tx: Transaction,
     action: DeleteService | SetUpdateStatus | RollBack | UndoRotation | RecordRelease | RecordGroup,
@@ -136,24 +159,7 @@ def _apply_service_action(
             if tx.schema >= FIELDS[Service]["group"]:
                 tx.services.update(replace(service, group=record))
         case RollBack(_, status):
-            assert service.previous_spec is not None, (
-                "a rollback is planned only with a previous spec"
-            )
-            try:
-                previous = keep_guards(service.spec, find_rollback_spec(tx, service))
-            except InvalidSpec:
-                return  # a guard is newer than the plan; the next plan pauses the update
-            rolled_back = replace(
-                service,
-                spec=keep_count(service, previous),
-                spec_version=service.previous_spec_version
-                if previous == service.previous_spec
-                else next_spec_version(service),
-                registry_auth=service.previous_registry_auth,
-                previous_spec=None,
-                update_status=status,
-            )
-            record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
+            _roll_back(tx, service, status)
         case UndoRotation():
             undo_rotation(tx, service, action)
         case _:

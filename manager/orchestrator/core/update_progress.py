@@ -201,6 +201,8 @@ def handle_failures(
         return True
     if is_rollback:
         state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
+    elif policy.action is FailureAction.ROLLBACK and (kept := draft.view.kept_version):
+        state, message = UpdateState.PAUSED, f"update paused {cause}; no rollback: {kept}"
     elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
         draft.add_action(_plan_rollback(draft, service.previous_spec, status, cause))
         return True

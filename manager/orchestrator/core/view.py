@@ -54,6 +54,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
                          last old task has stopped.
     working_versions:    if a task has failed after a rotation, maps each rotated secret or config
                          to the version with which the service has worked (failed_rotations.py).
+    kept_version:        why a database's failed update may not roll back (kept_versions.py).
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
     needed_task_ids:     the tasks that a drain keeps for their clients (drain/core/clients.py).
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
@@ -99,6 +100,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     readiness_check: ReadinessCheck | None = None
     guards_stop_first: bool = False
     working_versions: Mapping[str, str] = field(default_factory=dict)
+    kept_version: str = ""
     pinned_task_ids: frozenset[str] = frozenset()
     needed_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False

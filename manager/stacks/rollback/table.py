@@ -30,16 +30,15 @@ class KeptCredentials(Enum):
 class RollbackPolicy(Struct, frozen=True, kw_only=True):
     """What stays as it is. All else goes back, except data: no rollback runs or undoes a job.
 
+    A database's major version stays with every cause: see versions.py.
     keeps_counts, keeps_labels:  as far as another command has changed them since the deploy.
     keeps_guards:  a password, a list of allowed addresses or a maintenance page of either release.
-    keeps_versions:  the spec of a database whose files have a newer major version.
     """
 
     keeps_counts: bool
     keeps_labels: bool
     keeps_guards: bool
     credentials: KeptCredentials
-    keeps_versions: bool = True
 
 
 POLICIES: Final = {
@@ -64,5 +63,5 @@ POLICIES: Final = {
 def get_rollback_policy(cause: RollbackCause, rules: StackRules) -> RollbackPolicy:
     """Return a cause's row, as a stack's defaults have it."""
     is_older = cause is RollbackCause.UNFINISHED_DEPLOY and not rules.keeps_later_counts
-    policy = replace(POLICIES[cause], keeps_versions=rules.upgrades_databases)
+    policy = POLICIES[cause]
     return replace(policy, keeps_counts=False) if is_older else policy

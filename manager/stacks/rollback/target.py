@@ -62,7 +62,7 @@ def build_target(changeset: Changeset, release: StackRevision, cause: RollbackCa
     tx, policy = changeset.tx, get_rollback_policy(cause, changeset.rules)
     release, credential_notes = _keep_credentials(changeset, release, policy.credentials)
     release = _keep_later_settings(tx, release, policy)
-    release, version_notes = keep_versions(tx, release) if policy.keeps_versions else (release, [])
+    release, version_notes = keep_versions(tx, release)
     guarded, notes, kept_ids = release, list[Remark](), set[str]()
     if policy.keeps_guards:
         kept_ids = list_guard_ids(tx, without_ids=list_new_service_ids(tx, release))
