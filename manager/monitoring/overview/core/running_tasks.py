@@ -10,7 +10,8 @@ from manager.monitoring.overview.core.crashes import describe_error
 from manager.monitoring.overview.core.service_reporter import ServiceReporter
 from manager.reporting.finding import FindingSubject, format_span, suggest_ps_command
 from manager.reporting.traffic_verdicts import ERROR_RATE, TrafficProblem
-from manager.stacks.core.history import find_origin_revision
+from manager.stacks.core.history import find_matching_revision, find_origin_revision
+from manager.stacks.core.members import take_snapshot
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import get_node_name
@@ -75,6 +76,8 @@ def _suggest_rollback(reporter: ServiceReporter, problem: TrafficProblem) -> str
     cause = reporter.changes.explain(reporter.service, problem.started_ns)
     if cause.deploy != origin or origin.restored_number:
         return ""
+    if find_matching_revision(view, stack, take_snapshot(view, stack)) is None:
+        return ""  # the rollback would undo another command's change, and keep the release
     return f"; `skep stack rollback {stack}` undoes revision {origin.number}"
 
 

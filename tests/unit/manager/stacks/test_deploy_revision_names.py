@@ -95,6 +95,23 @@ def test_errors_that_began_with_a_release_name_its_rollback(shop, images, age_s,
     assert ("`skep stack rollback shop` undoes revision 2" in finding.Message) is is_named
 
 
+def test_rollback_is_not_named_if_it_would_undo_another_commands_change(shop):
+    for image in ("v1", "v2"):
+        shop.deploy(stack(service("web", image), service("db")))
+    started_ns = shop.env.store.now_ns()
+    shop.wait(30)
+    shop.update("db", service("db", "v3"))
+    problem = TrafficProblem(
+        level=FindingLevel.ERROR, reason=ERROR_RATE, message="", started_ns=started_ns
+    )
+    now_ns = shop.env.store.now_ns()
+    reporter = ServiceReporter(shop.view, shop.get("web"), RecentChanges(shop.view), now_ns)
+
+    (finding,) = check_traffic(reporter, [problem])
+
+    assert "rollback" not in finding.Message
+
+
 def test_errors_after_a_restore_of_the_cluster_are_not_blamed_on_a_release(shop):
     for image in ("v1", "v2"):
         shop.deploy(stack(service("web", image)))
