@@ -51,6 +51,7 @@ from manager.stacks.write.removal import remove_new_services, remove_objects
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.lost_labels import list_lost_endpoints
 from manager.state.queries.releases import record_release
 from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.access.principal import Principal
@@ -184,6 +185,7 @@ def start_plan(tx: Transaction, plan: Plan, accepted: Collection[str]) -> StackD
         and not (plan.changes or plan.revision.watched)
         and latest is find_matching_revision(tx, stack, plan.baseline)
         and latest.defaults is plan.rules.defaults
+        and not (plan.rules.confirms_lost_endpoints and list_lost_endpoints(tx, stack))
     )
     return StackDeployResponse(
         Revision=latest.number if latest and is_unchanged else _add_revision(tx, plan).number,

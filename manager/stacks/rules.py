@@ -92,6 +92,7 @@ class StackRules:
     requires_ports = _by_defaults(v0_6.UNREACHABLE_PORTS)
     reports_unchanged_outages = _by_defaults(v0_5.UNCHANGED_OUTAGES)
     reports_outages_after_failures = _by_defaults(v0_6.STATUS_OF_OUTAGES)
+    confirms_lost_endpoints = _by_level(v0_6.UNDONE_DEPLOYS)
     numbers_rollouts_by_stack = _by_defaults(v0_5.STACK_REVISION_NUMBERS)
 
     # Credentials

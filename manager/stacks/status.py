@@ -31,6 +31,7 @@ from manager.state.queries.database_settings import (
     describe_unapplied_settings,
     describe_unchecked_settings,
 )
+from manager.state.queries.lost_labels import list_lost_endpoints
 from manager.state.queries.previews import list_previews
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import (
@@ -114,6 +115,8 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
         status = replace(status, Services=[_add_doubts(view, s) for s in status.Services])
     if revision is not None:
         status = _mark_outages(view, status, revision, now_ns)
+    if revisions and revision is revisions[-1]:
+        status = replace(status, LostEndpoints=list_lost_endpoints(view, stack) or UNSET)
     return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
 
 

@@ -88,7 +88,7 @@ MAJOR_VERSIONS: Final = _stack_default(
     "another major version of a declared database",
     "has a hazard, and replaces the image; a rollback brings the earlier image back",
     "has a blocking hazard, and PostgreSQL's data is converted; a downgrade is refused, and a "
-    "rollback keeps the new version",
+    "rollback keeps the version of the files: that of the service alone is refused, or pauses",
 )
 UNCLEANED_COPIES: Final = _gated(
     "`skep status`, while a data copy stays uncleaned after its deploy",
@@ -187,8 +187,14 @@ SHARED_PASSWORDS: Final = _gated(
 FORMER_PASSWORDS: Final = _gated(
     "a rotation, or a service's creation, update or rollback, with a declared database's former "
     "password",
-    "sets that password in the database again",
+    "sets that password in the database again, or by a rotation gives it to a client",
     "is refused, except for a rollback that restores secrets",
+    affects=services(predicates.has_database_recipe),
+)
+LOST_RECIPE_PASSWORDS: Final = _gated(
+    "a new password of a database that has lost `skep.database`, or that a deploy first declares",
+    "has a warning in a rotation, and leaves the name of the declaration's hazard as it is",
+    "refuses the rotation if the label is lost, and gives that hazard another name",
     affects=services(predicates.has_database_recipe),
 )
 PASSWORD_COPIES: Final = _stack_default(
@@ -407,9 +413,11 @@ FAILED_FIRST_DEPLOYS: Final = _gated(
     affects=no_object,
 )
 UNDONE_DEPLOYS: Final = _gated(
-    "`skep status`, after a change outside a deploy has removed a dependency, or a feature's label",
+    "`skep status`, after a change outside a deploy has removed a host name, a published port, a "
+    "dependency, or a feature's label",
     "prints advice",
-    "warns of `dependency-removed`, or for a day of `labels-lost`",
+    "reports the error `endpoints-lost` until the next deploy, which makes a revision even without "
+    "changes; or warns of `dependency-removed`, or for a day of `labels-lost`",
     affects=no_object,
 )
 UNDONE_ERRORS: Final = BehaviorChange(
@@ -421,7 +429,8 @@ UNDONE_ERRORS: Final = BehaviorChange(
     level=CompatibilityLevel.V0_6,
 )
 STATUS_OF_OUTAGES: Final = _stack_default(
-    "`skep stack status` without a wait, while a service has no healthy task after a deploy's end",
+    "`skep stack status` without a wait, while a service has no healthy task after a deploy's end, "
+    "or a deployed host name or port is gone",
     "exits with 0, unless the deploy has failed and no task runs",
     "exits with 1",
 )

@@ -24,7 +24,11 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot, WatchPeriod
 from manager.state.queries.compatibility import is_change_disabled
-from manager.state.queries.lost_labels import find_lost_labels, get_deployed_snapshot
+from manager.state.queries.lost_labels import (
+    find_lost_labels,
+    get_deployed_snapshot,
+    list_lost_endpoints,
+)
 from manager.state.queries.releases import name_deploy
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import (
@@ -46,7 +50,6 @@ from skep.api.behavior_changes.v0_6 import (
     ONE_ROLLBACK_WARNING,
 )
 from skep.api.labels.registry import find_label
-from skep.api.labels.table.http import HTTP_HOST
 from skep.api.reasons.updates import (
     DeployReason,
     UpdateReason,
@@ -165,8 +168,18 @@ def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
             yield finding
         deployed = get_deployed_snapshot(view, revision.stack)
         services = list_services(view, revision.stack)
+        yield from _check_lost_endpoints(view, revision.stack)
         yield from _check_lost_labels(deployed, services, now_ns)
         yield from _check_removed_dependencies(view, revision.stack, deployed, services)
+
+
+def _check_lost_endpoints(view: View, stack: str) -> Iterator[Finding]:
+    """Report the endpoints that a stack's users have lost. Only a deploy says that it is meant."""
+    if lost := list_lost_endpoints(view, stack):
+        message = f"it no longer serves {join_names(lost)}: the change was made outside a deploy"
+        remedy = "Deploy again; if the change is intended, first make it in the stack's file too"
+        subject = FindingSubject("stack", stack)
+        yield subject.report(Level.ERROR, "endpoints-lost", message, "skep deploy", remedy)
 
 
 def _check_lost_labels(
@@ -182,10 +195,6 @@ def _check_lost_labels(
         ):
             continue
         message = f"an update outside a deploy has removed {join_escaped_names(keys)}"
-        rules = HTTP_HOST.read(deployed.services[name].spec.Labels)
-        if rules and HTTP_HOST.name in lost:
-            hosts = join_names([*{rule.name + rule.path for rule in rules}])
-            message = f"it no longer serves {hosts}: {message}"
         remedy = "If that is not intended, deploy again; `docker stack deploy` ignores `x-skep`"
         subject = FindingSubject("service", name)
         yield subject.report(Level.WARNING, "labels-lost", message, "skep deploy", remedy)

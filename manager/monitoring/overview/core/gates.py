@@ -62,6 +62,7 @@ _GATES: Final[Mapping[tuple[str, Level], _Gate]] = {
     ("not-answering", Level.WARNING): _Gate(v0_5.UNREACHABLE_SERVICES),
     ("disk-hung", Level.ERROR): _Gate(v0_5.SLOW_DISKS),
     ("clock-offset", Level.ERROR): _Gate(v0_5.WRONG_LEADER_CLOCKS, Level.WARNING),
+    ("endpoints-lost", Level.ERROR): _Gate(v0_6.UNDONE_DEPLOYS),
     ("labels-lost", Level.WARNING): _Gate(v0_6.UNDONE_DEPLOYS),
     ("dependency-removed", Level.WARNING): _Gate(v0_6.UNDONE_DEPLOYS),
 }

@@ -522,6 +522,8 @@ class StackStatus(Struct, frozen=True, kw_only=True):
 
     FailedTasks:  the revision's failed tasks; omitted when listing stacks.
     Environment:  omitted unless the stack runs an environment of its compose file.
+    LostEndpoints:  the deployed host names and published ports that another command has removed;
+                    omitted if there are none, and when listing stacks or showing an older revision.
     """
 
     Name: str
@@ -530,3 +532,4 @@ class StackStatus(Struct, frozen=True, kw_only=True):
     Defaults: StackDefaults = StackDefaults.V0_3
     FailedTasks: list[FailedTask] = field(default_factory=list)
     Environment: EnvironmentStatus | UnsetType = UNSET
+    LostEndpoints: list[str] | UnsetType = UNSET

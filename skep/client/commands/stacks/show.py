@@ -42,6 +42,7 @@ from skep.client.output.hints import format_hints
 from skep.client.output.tables import format_table
 from skep.client.output.terminal import is_terminal, print_error
 from skep.client.times import format_time
+from skep.process.printable import sanitize_line
 
 
 def _list_stacks(args: argparse.Namespace) -> None:
@@ -168,6 +169,8 @@ def _describe_outage(status: StackStatus) -> str:
     down = ", ".join(service.Name for service in status.Services if service.IsDown)
     if down and status.Defaults.includes(STATUS_OF_OUTAGES):
         return f"No task of {down} is healthy: `skep status` shows the cause."
+    if status.LostEndpoints and status.Defaults.includes(STATUS_OF_OUTAGES):
+        return f"Stack {status.Name} is not as deployed: run `skep deploy`."
     return ""
 
 
@@ -188,6 +191,9 @@ def format_status(status: StackStatus) -> Iterator[str]:
         )
     else:
         yield from format_result(status.Name, status.Revision, status.FailedTasks)
+        if status.LostEndpoints:
+            lost = sanitize_line(", ".join(status.LostEndpoints))
+            yield f"After a change outside a deploy, it no longer serves {lost}."
         yield from format_notes(status.Revision)
         yield from format_environment(status)
     if rows := [*map(_format_service, status.Services)]:
@@ -209,7 +215,8 @@ LS = Command(
 STATUS = Command(
     description="Show a stack's services, and the progress or the result of its last deploy. "
     "From the defaults 0.5.0, it exits with 1 if the deploy has failed and no task runs; from "
-    "0.6.0, also if a service that no deploy works on has no healthy task.\n\n"
+    "0.6.0, also if a service that no deploy works on has no healthy task, or if another command "
+    "has removed a deployed host name or published port.\n\n"
     f"{WAIT_HELP}",
     examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
     add_arguments=_add_status_arguments,

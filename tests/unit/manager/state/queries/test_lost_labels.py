@@ -8,6 +8,7 @@ from manager.monitoring.overview.core.gates import apply_gates
 from manager.services.remove import remove_service
 from manager.services.update import update_service
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.containers import VolumeOptions
 from skep.api.types.deploys.stacks import DeployState, StackDefaults
 from skep.api.types.monitoring.overview import StatusAdvice
@@ -16,7 +17,7 @@ from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.claims.world import app, volume
 from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.databases import release, rotate
-from tests.unit.manager.stacks.harness import Shop, service, stack
+from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 ROUTE = {"skep.http.host": "shop.example.com", "skep.http.port": "80"}
 WEB = service("web", labels=ROUTE | {"skep.stop-delay": "1s"})
@@ -78,18 +79,79 @@ def test_status_reports_any_lost_label_whose_feature_ends(shop, key, value):
     assert key in finding.Message
 
 
-def test_status_reports_a_lost_host_name_until_the_next_deploy(shop):
-    shop.deploy(stack(WEB))
-    remove_labels(shop, "web")
-    remove_labels(shop, "web")
+def test_status_warns_of_lost_labels_for_a_day_or_until_the_next_deploy(shop):
+    spec = stack(service("web", labels=ROUTE | {"skep.http.rate-limit": "10/s"}))
+    shop.deploy(spec)
+    remove_labels(shop, "web", "skep.http.rate-limit")
+    remove_labels(shop, "web", "skep.http.rate-limit")
 
     [finding] = list_findings(shop)
     assert (finding.Level, finding.Reason, finding.Name) == ("warning", "labels-lost", "shop_web")
-    assert finding.Message.startswith("it no longer serves shop.example.com: ")
     assert isinstance(apply_gates(finding, CompatibilityLevel.V0_5), StatusAdvice)
     assert list_findings(shop, DAY_NS) == []
+    assert shop.deploy(spec) is DeployState.DEPLOYED
+    assert list_findings(shop) == []
+
+
+def test_lost_host_name_is_an_error_until_the_next_deploy(shop):
+    shop.deploy(stack(WEB))
+    remove_labels(shop, "web")
+
+    [finding] = list_findings(shop, DAY_NS)
+    assert (finding.Level, finding.Reason, finding.Name) == ("error", "endpoints-lost", "shop")
+    assert finding.Message.startswith("it no longer serves shop.example.com: ")
+    assert isinstance(apply_gates(finding, CompatibilityLevel.V0_5), StatusAdvice)
     assert shop.deploy(stack(WEB)) is DeployState.DEPLOYED
     assert list_findings(shop) == []
+
+
+@pytest.mark.parametrize("is_service_removed", [False, True])
+def test_lost_published_port_is_an_error(shop, is_service_removed):
+    port = PortConfig(TargetPort=80, PublishedPort=8080)
+    shop.deploy(stack(service("web", port=port), service("worker")))
+    if is_service_removed:
+        shop.call(remove_service(shop.env, shop.get("web").id))
+    else:
+        update(shop, "web", EndpointSpec=EndpointSpec())
+
+    [finding] = list_findings(shop)
+    assert finding.Level == "error"
+    assert finding.Message.startswith("it no longer serves port 8080/tcp: ")
+
+
+def test_host_name_that_has_moved_to_another_service_is_not_lost(shop):
+    shop.deploy(stack(WEB, service("next")))
+    remove_labels(shop, "web")
+    update(shop, "next", Labels=shop.get("next").spec.Labels | ROUTE)
+
+    assert list_findings(shop, DAY_NS) == []
+
+
+@pytest.mark.parametrize(
+    ("level", "is_unchanged"), [(CompatibilityLevel.V0_6, False), (CompatibilityLevel.V0_5, True)]
+)
+def test_deploy_without_changes_confirms_a_lost_host_name(shop, level, is_unchanged):
+    shop.set_level(level)
+    shop.deploy(stack(WEB))
+    remove_labels(shop, "web", "skep.http.")
+    spec = stack(service("web", labels={"skep.stop-delay": "1s"}))
+
+    response = shop.start(spec)
+
+    assert (response.Changes, response.IsUnchanged) == ([], is_unchanged)
+    assert shop.settle() is DeployState.DEPLOYED
+    assert bool(list_findings(shop)) is is_unchanged
+    assert shop.start(spec).IsUnchanged
+
+
+def test_failed_deploy_does_not_confirm_a_lost_host_name(shop):
+    shop.deploy(stack(WEB))
+    shop.update("web", service("web", "v2"))
+    shop.wait(60)
+
+    assert shop.deploy(stack(service("web", BROKEN, labels=ROUTE))) is DeployState.ROLLED_BACK
+
+    assert [finding.Reason for finding in list_findings(shop, DAY_NS)] == ["endpoints-lost"]
 
 
 def test_status_reports_a_volumes_lost_backup_schedule(shop):

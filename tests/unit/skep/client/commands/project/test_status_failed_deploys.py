@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.api.types.deploys.stacks import StackDefaults
 from tests.stateful.cluster import NODES
 from tests.unit.manager.stacks.harness import BROKEN, service, stack
 
@@ -59,3 +60,14 @@ def test_status_fails_if_one_service_is_down_after_a_failed_deploy(project, shop
     shop.wait(60)
 
     assert "No task of shop_worker is healthy" in project.skep("status --stack shop", 1)
+
+
+@pytest.mark.parametrize(("defaults", "exit_code"), [("0.6.0", 1), ("0.5.0", 0)])
+def test_status_names_a_host_name_that_an_update_has_removed(project, shop, defaults, exit_code):
+    route = {"skep.http.host": "shop.example.com", "skep.http.port": "80"}
+    shop.deploy(stack(service("web", labels=route)), Defaults=StackDefaults(defaults))
+
+    shop.update("web", service("web"))
+    shop.wait(60)
+
+    assert "no longer serves shop.example.com" in project.skep("stack status shop", exit_code)
