@@ -6,7 +6,7 @@ again, so a secret that a user has edited since keeps that edit.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import product
@@ -26,7 +26,7 @@ from manager.secrets.core.password_rotation import (
     list_databases_reading,
     list_neighbors,
 )
-from manager.secrets.core.usage import list_services_using
+from manager.secrets.core.usage import get_specs_by_role, list_running_specs, list_services_using
 from manager.secrets.core.validate import check_secret_spec
 from manager.secrets.core.versions import make_current
 from manager.state.core.secret_references import list_secret_and_config_ids, references_any
@@ -157,6 +157,7 @@ class _Carrier:
                 f"{'; '.join(problems)}. Nothing has changed: deploy the new password together "
                 "with each such place, or let the service read the database's secret"
             )
+        self._reject_unreached(database, services if accounts and is_enforced else ())
         if not is_new and not hidden:  # a client may have returned to its older version alone
             self.data_by_id = {
                 secret.id: secret.spec.Data
@@ -164,8 +165,27 @@ class _Carrier:
             } | self.data_by_id
 
     def _list_specs(self, service: Service) -> list[ServiceSpec]:
-        """Return the specs in use, and the spec with the current versions."""
-        return [with_newest_versions(self.tx, service.spec), *specs_in_use(self.tx, service)]
+        """Return the spec with the current versions, the specs in use, and those of the tasks."""
+        specs = [with_newest_versions(self.tx, service.spec), *specs_in_use(self.tx, service)]
+        return specs + [spec for spec in list_running_specs(self.tx, service) if spec not in specs]
+
+    def _reject_unreached(self, database: Service, services: Sequence[Service]) -> None:
+        """Reject a changing secret that tasks have, though their service would get no update."""
+        tx = self.tx
+        changing = (*self.versions, *map(tx.secrets.require, self.data_by_id))
+        ids = {other.id for version in changing for other in _list_all_versions(tx, version)}
+
+        def uses_any(specs: Iterable[ServiceSpec]) -> bool:
+            return any(references_any(spec.TaskTemplate, ids) for spec in specs)
+
+        for service in services:
+            is_updated = uses_any(get_specs_by_role(tx, service).values())
+            if not is_updated and uses_any(list_running_specs(tx, service)):
+                raise InvalidSpec(
+                    f"service {service.spec.Name} has the password of {database.spec.Name} only in "
+                    "tasks that its update has not replaced, and which would be locked out: first "
+                    "finish or undo that update"
+                )
 
     def _iter_accounts(
         self, search: PasswordSearch, database: Service, *, is_new: bool

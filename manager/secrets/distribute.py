@@ -32,6 +32,7 @@ from manager.secrets.core.label_references import check_new_version, find_label_
 from manager.secrets.core.password_rotation import (
     check_member_secret,
     check_password_rotation,
+    check_undeclared_database,
     is_refusing_password,
     list_rotation_warnings,
 )
@@ -91,7 +92,9 @@ def distribute_version(
     services: list[Service] = _update_services(tx, new_ids, author, skips_canary)
     warnings = warnings or describe_expired(current, tx.now_ns)
     for service in services:
-        warnings += list_rotation_warnings(tx, service, with_version_ids(service.spec, new_ids))
+        rotated = with_version_ids(service.spec, new_ids)
+        warnings += list_rotation_warnings(tx, service, rotated)
+        warnings += check_undeclared_database(tx, service, rotated)
     refusing = [service.spec.Name for service in services if is_refusing_password(tx, service)]
     return RotateResponse(
         ID=current.id,

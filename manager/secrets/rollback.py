@@ -16,7 +16,7 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.carry_passwords import Initiator
 from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.failed_versions import find_service_that_failed
-from manager.secrets.core.password_rotation import check_rollback_alone
+from manager.secrets.core.password_rotation import check_returning_copies
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.kinds import SecretOrConfigKind
@@ -75,9 +75,9 @@ async def roll_back_secret_or_config(
         siblings: list[T] = []
         if isinstance(target, Secret) and isinstance(newest, Secret):
             siblings = [_restore(tx, kind, v, author) for v in _list_siblings(tx, newest, target)]
-            if not siblings:
-                check_rollback_alone(tx, newest, target)
         current = _restore(tx, kind, target, author)
+        if not siblings:
+            warnings += check_returning_copies(tx, current)
         response = distribute(current, author, is_new=True, siblings=siblings)
         warnings += response.Warnings
         for sibling in siblings:

@@ -17,7 +17,7 @@ from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
 from manager.secrets.carry_passwords import Initiator
 from manager.secrets.core.expiry import has_expiry_date, inherit_labels
-from manager.secrets.core.password_rotation import list_databases_reading
+from manager.secrets.core.password_rotation import check_returning_copies, list_databases_reading
 from manager.secrets.core.revocations import (
     reject_revoked_data,
 )
@@ -214,6 +214,7 @@ def _store_version(
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
         for old in list_databases_reading(tx, {v.id for v in list_older_versions(rows, name)}):
             reject_former_passwords(tx, old, replace(old, spec=with_newest_versions(tx, old.spec)))
+    warnings: list[str] = check_returning_copies(tx, current)
     initiator = Initiator(rights, editable_id=current.id if is_edit and not is_unchanged else "")
     response: RotateResponse = distribute_version(
         tx,
@@ -224,9 +225,8 @@ def _store_version(
         initiator=initiator,
     )
     if has_expiry_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
-        warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
-        return replace(response, Warnings=[*response.Warnings, warning])
-    return response
+        warnings += [f"the date in {EXPIRES} stays with the old version: --expires sets a new one"]
+    return replace(response, Warnings=[*response.Warnings, *warnings])
 
 
 async def _choose_value(

@@ -90,6 +90,16 @@ def would_lock_out(state: View | Transaction, database: Service, client: Service
     return any(read(spec) != wanted for spec in old.values())
 
 
+def describe_lockout_wait(state: View | Transaction, database: Service, client: Service) -> str:
+    """Say what a client awaits while `would_lock_out` holds."""
+    state, spec = state.unfiltered, database.spec
+    wanted = _read_client_passwords(state, database, client, client.spec.TaskTemplate)
+    templates = (spec.TaskTemplate, with_newest_versions(state, spec).TaskTemplate)
+    if any(wanted == _read_passwords(state, spec, template) for template in templates):
+        return f"{spec.Name} to accept the new password"
+    return f"the present password of {spec.Name}, since the update has a former one"
+
+
 def is_locked_out(state: View | Transaction, client: Service, task: TaskSpec) -> bool:
     """Return whether a database has replaced the password that a client's task has."""
     state = state.unfiltered

@@ -16,7 +16,11 @@ from typing import NamedTuple
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.data_copies import describe_awaited_copy
-from manager.orchestrator.core.database_passwords import list_databases, would_lock_out
+from manager.orchestrator.core.database_passwords import (
+    describe_lockout_wait,
+    list_databases,
+    would_lock_out,
+)
 from manager.orchestrator.core.started_releases import (
     has_started,
     list_unstarted_versions,
@@ -172,7 +176,7 @@ def _find_awaited_update(view: View | Transaction, client: Service) -> Dependenc
     for database in databases:
         # The server's answer decides, even if the database's update has failed or was undone.
         if would_lock_out(view, database, client):
-            reason = f"{database.spec.Name} to accept the new password"
+            reason = describe_lockout_wait(view, database, client)
             return DependencyWait(reason, awaited_id=database.id)
     has_dependencies = databases or DEPENDS_ON.is_set(client.spec.Labels)
     if not has_dependencies or client.is_removed or not _is_update_pending(view, client):

@@ -1,9 +1,14 @@
-"""Judge the rotation of a declared database's password, and find the secrets that it concerns."""
+"""Judge the rotation of a database's password, and find the secrets that it concerns."""
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Iterator, Mapping, Set
+from typing import Any
 
+from msgspec.structs import replace
+
+from manager.orchestrator.claims.core.initial_settings import compare_databases
+from manager.orchestrator.claims.core.passwords import is_last_password
 from manager.orchestrator.core.database_passwords import (
     changes_client_password,
     lacks_password,
@@ -15,24 +20,30 @@ from manager.orchestrator.core.database_passwords import (
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.spec_versions import with_version_ids
 from manager.secrets.core.usage import list_services_using
-from manager.state.core.query import View
+from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.lost_labels import get_deployed_snapshot
 from manager.state.queries.password_copies import PasswordSearch, list_accounts
 from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.secret_versions import is_older_version, list_older_versions
 from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.variables import read_content, read_variables
-from skep.api.behavior_changes.v0_6 import CARRIED_PASSWORDS
+from skep.api.behavior_changes.v0_6 import (
+    CARRIED_PASSWORDS,
+    FORMER_PASSWORDS,
+    LOST_RECIPE_PASSWORDS,
+)
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict
 from skep.api.labels.secret_variables import list_sources
-from skep.api.labels.table.databases import MEMBER_COUNT, MEMBER_SECRET
+from skep.api.labels.table.databases import DATABASE, MEMBER_COUNT, MEMBER_SECRET
 from skep.api.reasons.tasks import TaskReason
 from skep.api.recipes.declared import DeclaredDatabase, find_database
+from skep.api.types.deploys.stacks import NAMESPACE_LABEL
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 
@@ -116,21 +127,79 @@ def list_carrying_secrets(state: View | Transaction, version: Secret | Config) -
     return [s for s in secrets.values() if s.id != version.id and not is_older_version(s)]
 
 
-def check_rollback_alone(tx: Transaction, current: Secret, target: Secret) -> None:
-    """Reject the rollback of a copy to a database's former password. Errors: Conflict."""
-    for client in list_services_using(tx, [current.id]):
-        earlier = with_version_ids(client.spec, {current.id: target.id})
-        for database in list_databases(tx, client):
-            spec = database.spec
-            search = PasswordSearch(tx, [spec])
-            if keeps_old_behavior(tx, spec, CARRIED_PASSWORDS):
-                continue
-            for name, account in search.iter_former_accounts(spec):
-                if name != current.spec.Name and target in search.list_secrets([earlier], account):
-                    raise Conflict(
-                        f"that version of secret {current.spec.Name} has a former password of "
-                        f"{spec.Name}: `skep secret rollback {name}` returns both to it"
-                    )
+def check_returning_copies(tx: Transaction, version: Secret | Config) -> list[str]:
+    """Reject a version that gives a client a database's former password; older levels get warnings.
+
+    Call this once the version is current, and before any service changes. Errors: Conflict.
+    """
+    name = version.spec.Name
+    rows: Rows[Any] = tx.secrets if isinstance(version, Secret) else tx.configs
+    new_ids = {older.id: version.id for older in list_older_versions(rows, name)}
+    warnings = []
+    for client in list_services_using(tx, new_ids):
+        for database, secret_name, title in _iter_returning_copies(tx, client, new_ids):
+            problem = (
+                f"service {client.spec.Name} would have a former password of {database.Name} in "
+                f"{title}, and cannot log in with that: put the present password there"
+            )
+            if secret_name != name:
+                problem += f", or `skep secret rollback {secret_name}` returns both to the former"
+            if not keeps_old_behavior(tx, database, FORMER_PASSWORDS):
+                raise Conflict(problem)
+            warnings.append(problem)
+    return [*dict.fromkeys(warnings)]
+
+
+def _iter_returning_copies(
+    tx: Transaction, client: Service, new_ids: Mapping[str, str]
+) -> Iterator[tuple[ServiceSpec, str, str]]:
+    """Yield the database, its password's secret and the place of each copy that a client gains."""
+    if not tx.services.by(label=DATABASE.name):
+        return
+    services = {s.id: s.spec for s in (*list_neighbors(tx, client), *list_databases(tx, client))}
+    search = PasswordSearch(tx, (with_version_ids(spec, new_ids) for spec in services.values()))
+    new = with_version_ids(client.spec, new_ids)
+    for database in filter(list_password_variables, services.values()):
+        # carry_passwords.py judges the passwords that this very version replaces.
+        present = {account.password for account in list_accounts(tx, database).values()}
+        for name, account in search.iter_former_accounts(with_version_ids(database, new_ids)):
+            if account.password not in present:
+                for copy in search.find_returning_copies(client.spec, new, account):
+                    yield database, name, copy.title
+
+
+def check_undeclared_database(tx: Transaction, old: Service, new: ServiceSpec) -> list[str]:
+    """Return the warning for a database without a recipe, whose server keeps its password.
+
+    Its user may have changed the password by hand, but does not expect to after a lost recipe.
+    Errors:  InvalidSpec if the recipe is lost.
+    """
+    if DATABASE.is_set(new.Labels):
+        return []
+    saved = get_deployed_snapshot(tx, new.Labels.get(NAMESPACE_LABEL, "")).services.get(new.Name)
+    lost_kind = saved.spec.Labels.get(DATABASE.name) if saved else None
+    labels = old.spec.Labels | ({DATABASE.name: lost_kind} if lost_kind else {})
+    if (change := compare_databases(tx, replace(old.spec, Labels=labels), new)) is None:
+        return []
+    names = [
+        name
+        for name in change.settings
+        if name.endswith("PASSWORD") and not is_last_password(tx, old, name, change.after[name])
+    ]
+    if not names:
+        return []
+    if not lost_kind:
+        return [
+            f"the database {new.Name} reads {', '.join(names)} only at its first start, so its "
+            f"server keeps its password: change that by hand, or declare it with {DATABASE}"
+        ]
+    problem = (
+        f"the database {new.Name} has lost its label {DATABASE} in an update outside a deploy, so "
+        f"its server would keep the old {', '.join(names)}: restore the label with `skep deploy`"
+    )
+    if keeps_old_behavior(tx, new, LOST_RECIPE_PASSWORDS):
+        return [problem]
+    raise InvalidSpec(f"{problem}, and repeat this command")
 
 
 def is_refusing_password(tx: Transaction, service: Service) -> bool:

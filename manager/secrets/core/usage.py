@@ -17,7 +17,7 @@ from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.secrets.core.label_references import SWARM_REFERRER, iter_label_uses
 from manager.state.core.query import View
-from manager.state.core.secret_references import list_secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -26,6 +26,7 @@ from manager.state.queries.secret_versions import T, get_original_name, is_older
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.table.http_options import MAINTENANCE_PAGE
+from skep.api.labels.tasks import with_task_labels
 from skep.api.types.deploys.contents import VersionUse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -135,7 +136,7 @@ def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator
             )
 
 
-def get_specs_by_role(view: View, service: Service) -> dict[str, ServiceSpec]:
+def get_specs_by_role(view: View | Transaction, service: Service) -> dict[str, ServiceSpec]:
     """Return a service's active specs, keyed by role.
 
     The roles are "canary" and "stable" during a rollout. Otherwise the only role is "service".
@@ -144,6 +145,22 @@ def get_specs_by_role(view: View, service: Service) -> dict[str, ServiceSpec]:
     if rollout is None:
         return {"service": service.spec}
     return {"canary": service.spec, "stable": stable_service(view, service, rollout).spec}
+
+
+def list_running_specs(view: View | Transaction, service: Service) -> list[ServiceSpec]:
+    """Return the specs of the tasks that are meant to keep running, with the versions they got."""
+    tasks = {
+        (task.spec_version, *list_notified_ids(task)): task
+        for task in view.tasks.by(service=service.id)
+        if task.desired_state <= TaskState.RUNNING and is_active(task)
+    }
+    specs = []
+    for task in tasks.values():
+        ids = zip(list_secret_and_config_ids(task.spec), list_notified_ids(task), strict=False)
+        labels = with_task_labels(service.spec.Labels, task.service_labels)
+        template = replace_version_ids(task.spec, dict(ids))
+        specs.append(replace(service.spec, TaskTemplate=template, Labels=labels))
+    return specs
 
 
 def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]:

@@ -16,6 +16,7 @@ from manager.stacks.credentials.secrets import DATABASE_HINT, has_persistent_dat
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.stacks import list_services
+from manager.state.queries.variables import hide_contents, read_variables
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.deploys.stacks import NAMESPACE_LABEL
@@ -63,7 +64,7 @@ def check_renamed_secrets(comparison: Comparison) -> Iterator[Remark]:
             data = after[name].spec.Data
             number = data and find_superseded_version(comparison.tx.secrets, before[former], data)
             if number:
-                yield Remark.hazard(
+                hazard = Remark.hazard(
                     HazardKind.CREDENTIAL,
                     f"secret {name}",
                     f"it takes the place of {former}, but has that secret's replaced value of "
@@ -71,6 +72,17 @@ def check_renamed_secrets(comparison: Comparison) -> Iterator[Remark]:
                     "give it the present value, or add --restore-secrets if the earlier value is "
                     "right",
                 ).as_gated(blocks, "renamed", former, number)
+                yield hazard.with_returning(_iter_variables_from(comparison, new, after[name]))
+
+
+def _iter_variables_from(
+    comparison: Comparison, spec: ServiceSpec, secret: Secret
+) -> Iterator[tuple[str, str]]:
+    """Yield the service's name with each variable whose value a secret supplies."""
+    others = read_variables(comparison.tx, hide_contents(spec, [secret.id]))
+    for name, value in read_variables(comparison.tx, spec).items():
+        if others.get(name) != value:
+            yield spec.Name, name
 
 
 def _map_own_secrets(comparison: Comparison, spec: ServiceSpec) -> dict[str, Secret]:

@@ -36,8 +36,10 @@ from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
+from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
+from skep.api.behavior_changes.v0_6 import LOST_RECIPE_PASSWORDS
 from skep.api.databases import is_within
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import find_source, list_sources
@@ -86,11 +88,15 @@ def check_set_passwords(comparison: Comparison) -> Iterator[Remark]:
             if old is None or mismatch is Mismatch.FORMER
         ]
         if found:
-            yield _describe_mismatches(comparison, service.spec, found)
+            yield _describe_mismatches(comparison, service.spec, found, is_new=old is None)
 
 
 def _describe_mismatches(
-    comparison: Comparison, spec: ServiceSpec, found: list[tuple[Mismatch, str, str]]
+    comparison: Comparison,
+    spec: ServiceSpec,
+    found: list[tuple[Mismatch, str, str]],
+    *,
+    is_new: bool,
 ) -> Remark:
     """Describe the gravest mismatch. The members of a group have the same passwords."""
     mismatch, _, data = min(found, key=lambda item: item[0].value)
@@ -98,9 +104,14 @@ def _describe_mismatches(
     subject = f"service {spec.Name}"
     message = f"it sets {', '.join(names)} in the kept data of {data}, but {_MISMATCHES[mismatch]}"
     remedy = "deploy the present password or a new one, but none that was replaced"
+    if not is_new:
+        remedy += ". If the former one is right, add --restore-secrets"
     if mismatch is Mismatch.UNRECORDED:
         return Remark.note("credential", subject, message, remedy)
-    return Remark.hazard(HazardKind.CREDENTIAL, subject, message, remedy).as_gated(
+    hazard = Remark.hazard(HazardKind.CREDENTIAL, subject, message, remedy)
+    if mismatch is Mismatch.FORMER:
+        hazard = hazard.with_returning((spec.Name, name) for name in names)
+    return hazard.as_gated(
         comparison.rules.stops_at_kept_passwords, "kept", _digest_values(comparison.tx, spec, names)
     )
 
@@ -130,13 +141,16 @@ def _iter_database_hazards(
         yield from _iter_redis_hazards(comparison, old, new)
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
     if not list_managed_passwords(old) and (unproven := _list_unproven(comparison, new, adopted)):
+        # Whoever has accepted one value has not checked another.
+        is_older = keeps_old_behavior(tx, new, LOST_RECIPE_PASSWORDS)
+        values = [] if is_older else [_digest_values(tx, new, unproven)]
         yield Remark.hazard(
             HazardKind.CREDENTIAL,
             f"service {new.Name}",
             f"its tasks now set {', '.join(unproven)} in the server, which undoes any "
             "manual change of that password",
             "make sure that the value is the password which its clients use",
-        ).as_blocking("declared", *unproven)
+        ).as_blocking("declared", *unproven, *values)
     if (names := change.settings) and {*names} <= {*adopted}:
         yield Remark.hazard(
             HazardKind.CREDENTIAL,

@@ -18,10 +18,8 @@ from manager.stacks.credentials.unfinished import replaces_credentials
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployStep
 from manager.state.queries.password_copies import PasswordCopy, PasswordSearch
-from skep.api.password_places import Account
 from skep.api.types.deploys.hazards import HazardKind
 from skep.api.types.deploys.stacks import DeployPhase
-from skep.api.types.services import ServiceSpec
 
 
 def check_clients(comparison: Comparison) -> Iterator[Remark]:
@@ -51,25 +49,16 @@ def check_copies(comparison: Comparison) -> Iterator[Remark]:
         change = compare_databases(tx, before[database], after[database])
         replaced = search.list_replaced_accounts(before[database]).values() if change else ()
         earlier = [account for _, account in search.iter_former_accounts(after[database])]
+        # Without a recipe, the server may have kept the password that its clients still have.
+        gains_recipe = not list_password_variables(before[database])
         for name, spec in sorted(after.items()):
             visible = hide_foreign_contents(comparison, spec)
             copies = [copy for account in replaced for copy in search.find_copies(visible, account)]
-            if spec != before.get(name):
-                copies += _list_returning_copies(search, before.get(name), visible, earlier)
+            old = None if gains_recipe else before.get(name)
+            for account in earlier if spec != old else ():
+                copies += search.find_returning_copies(old, visible, account)
             if copies:
                 yield _describe_copies(database, name, copies)
-
-
-def _list_returning_copies(
-    search: PasswordSearch, old: ServiceSpec | None, new: ServiceSpec, accounts: Iterable[Account]
-) -> list[PasswordCopy]:
-    """Return the copies of earlier passwords that a service gains, as from an outdated file."""
-    return [
-        copy
-        for account in accounts
-        for copy in search.find_copies(new, account)
-        if copy.is_certain and (old is None or copy not in search.find_copies(old, account))
-    ]
 
 
 def _describe_copies(database: str, service: str, copies: Collection[PasswordCopy]) -> Remark:

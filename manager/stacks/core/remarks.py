@@ -35,6 +35,7 @@ class Remark(Struct, frozen=True):
     code:     the `HazardKind` of a hazard, or the topic of a note.
     subject:  the kind and name of the object, as in `service shop_db`; "" if the message has it.
     name:     identifies the harm of a blocking hazard.
+    returning:  the services and variables whose former value a hazard reports.
     """
 
     level: RemarkLevel
@@ -43,6 +44,7 @@ class Remark(Struct, frozen=True):
     message: str
     remedy: str = ""
     name: str = ""
+    returning: frozenset[tuple[str, str]] = frozenset()
 
     @classmethod
     def note(cls, topic: str, subject: str, message: str, remedy: str) -> Remark:
@@ -77,7 +79,12 @@ class Remark(Struct, frozen=True):
 
     def as_blocking(self, *facts: object, stack: str = "") -> Remark:
         """Return the hazard with a name, as `Hazard.as_blocking` does."""
-        return Remark.from_hazard(_to_hazard(self).as_blocking(*facts, stack=stack))
+        name = _to_hazard(self).as_blocking(*facts, stack=stack).Name
+        return replace(self, level=RemarkLevel.BLOCKING, name=name)
+
+    def with_returning(self, variables: Iterable[tuple[str, str]]) -> Remark:
+        """Return the hazard as the report of these variables' former values."""
+        return replace(self, returning=frozenset(variables))
 
     def as_gated(self, blocks: bool, *facts: object) -> Remark:
         """Return the hazard as a blocking one, or for older defaults as it is."""
@@ -109,9 +116,19 @@ def list_warnings(remarks: Iterable[Remark]) -> list[str]:
 
 
 def list_hazards(remarks: Iterable[Remark]) -> list[Hazard]:
-    """Return each hazard once, the most severe kind first."""
+    """Return each hazard once, the most severe kind first.
+
+    A hazard is left out if another of at least its weight reports all its former values.
+    """
     levels, kinds = (RemarkLevel.HAZARD, RemarkLevel.BLOCKING), [k.value for k in HazardKind]
-    hazards = dict.fromkeys(_to_hazard(remark) for remark in remarks if remark.level in levels)
+    hazards: dict[Hazard, frozenset[tuple[str, str]]] = {}
+    for remark in (remark for remark in remarks if remark.level in levels):
+        hazard = _to_hazard(remark)
+        hazards[hazard] = remark.returning.union(hazards.get(hazard, ()))
+    for hazard, returning in [*hazards.items()]:
+        peers = (v for h, v in hazards.items() if h != hazard and (h.Name or not hazard.Name))
+        if returning and any(returning <= variables for variables in peers):
+            del hazards[hazard]
     return sorted(hazards, key=lambda hazard: kinds.index(hazard.Kind))
 
 

@@ -95,7 +95,7 @@ def _review(
             f"a replaced credential is restored in {join_variable_names(names)}: it may "
             "no longer be valid, or may have leaked",
             remedy,
-        )
+        ).with_returning(returning)
         changeset.remarks.append(hazard if restores else hazard.as_blocking("replaced", *returning))
     return specs
 

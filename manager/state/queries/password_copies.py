@@ -171,6 +171,16 @@ class PasswordSearch:
         copies.append(_find_copy("its health check", Text(" ".join(test or ()), ()), account))
         return [*self._find_in_files(spec, account), *filter(None, copies)]
 
+    def find_returning_copies(
+        self, old: ServiceSpec | None, new: ServiceSpec, account: Account
+    ) -> list[PasswordCopy]:
+        """Return the copies of a former password that a service gains, as from an outdated file."""
+        return [
+            copy
+            for copy in self.find_copies(new, account)
+            if copy.is_certain and (old is None or copy not in self.find_copies(old, account))
+        ]
+
     def list_secrets(self, specs: Iterable[ServiceSpec], account: Account) -> list[Secret]:
         """Return the secrets of these services that certainly have a copy."""
         ids = [

@@ -101,6 +101,16 @@ def iter_mismatches(
                     yield Mismatch.FORMER if digest in digests else Mismatch.NEW, name, claim
 
 
+def is_last_password(state: State, service: Service, name: str, password: str) -> bool:
+    """Return whether a recipe has last set this password in a service's data."""
+    claims = (c for slot in list_service_slots(state, service) for c in _list_claims(state, slot))
+    for claim in claims:
+        key, digest = _digest(claim, name, password)
+        if digest in (claim.password_digests or {}).get(key, [])[-1:]:
+            return True
+    return False
+
+
 def reject_former_passwords(state: State, old: Service | None, new: Service) -> None:
     """Reject a write without a plan that brings a former password. Errors: Conflict.
 

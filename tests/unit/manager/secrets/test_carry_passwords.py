@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 from msgspec.structs import replace
 
+from manager.orchestrator.core.dependencies import find_wait
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import inspect_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
@@ -43,6 +44,7 @@ from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
 OLD, NEW = b"old-password-0123", b"new p@ssword"
 URL = b"postgres://postgres:%b@db/postgres\n"
 OLD_URL, NEW_URL = URL % OLD, URL % b"new%20p%40ssword"
+EDITED_URL = OLD_URL.replace(b"\n", b"?a=b")
 DB = with_container(database(secrets=("shop_key",)), Env=FROM_FILE)
 
 
@@ -62,6 +64,10 @@ def list_running(shop):
 
 def roll_back(shop, name="shop_key"):
     return shop.call(roll_back_secret_or_config(shop.env, SECRET, name, 0, SYSTEM))
+
+
+def rotate_url(shop, data):
+    return shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_url", data, SYSTEM))
 
 
 def list_blocking(shop, spec):
@@ -231,6 +237,78 @@ def test_rotation_is_refused_while_a_client_has_only_an_older_url(shop):
         rotate(shop, NEW)
 
 
+def hold_update(shop, spec):
+    """Update the client to a spec whose tasks never start, so that its old task keeps running."""
+    for agent in shop.agents.values():
+        agent.missing_images.add("missing")
+    config = UpdateConfig(Parallelism=1, Order="start-first", FailureAction="pause")
+    shop.update("web", replace(with_container(spec, Image="missing"), UpdateConfig=config))
+    shop.wait(60)
+
+
+def test_rotation_is_refused_while_only_running_tasks_have_the_copy(shop):
+    shop.deploy(release())
+    hold_update(shop, shop.get("web").spec)
+    rotate_url(shop, URL % b"mistyped")
+    shop.wait(60)
+    assert list_keys(shop, "web") == [OLD_URL]
+
+    with pytest.raises(InvalidSpec, match=r"shop_web has .* `skep secret rollback shop_url`"):
+        rotate(shop, NEW)
+
+    roll_back(shop, "shop_url")
+    assert rotate(shop, NEW).ChangedSecrets == ["shop_url"]
+
+
+@pytest.mark.parametrize("name", ["shop_url", "shop_key"])
+def test_rotation_is_refused_if_an_unfinished_update_drops_the_password(shop, name):
+    spec = release()
+    shop.deploy(replace(spec, Services=[DB, app("web", secrets=(name,))]))
+    hold_update(shop, with_container(shop.get("web").spec, Secrets=[]))
+
+    with pytest.raises(InvalidSpec, match=r"shop_web has .* finish or undo"):
+        rotate(shop, NEW)
+
+
+def test_outdated_url_with_an_edit_cannot_be_rotated_in(shop):
+    shop.deploy(release())
+    rotate(shop, NEW)
+    shop.wait(30)
+    reason = "shop_web would have a former password of shop_db in the secret shop_url"
+
+    with pytest.raises(Conflict, match=reason):
+        shop.call(plan_rotation(shop.env, SECRET, "shop_url", EDITED_URL))
+    with pytest.raises(Conflict, match=reason):
+        rotate_url(shop, EDITED_URL)
+
+    assert rotate_url(shop, NEW_URL.replace(b"\n", b"?a=b")).Warnings == []
+
+
+def test_older_level_only_warns_of_a_former_password_in_a_url(shop):
+    shop.set_level(CompatibilityLevel.V0_5)
+    shop.deploy(release(), Defaults=StackDefaults.V0_5)
+    rotate(shop, NEW)
+    shop.wait(30)
+
+    [warning] = rotate_url(shop, EDITED_URL).Warnings
+
+    assert "a former password of shop_db" in warning
+
+
+def test_accepted_former_password_waits_with_its_reason_and_stops_the_next_rotation(shop):
+    shop.deploy(release())
+    rotate(shop, NEW)
+    shop.wait(30)
+    outdated = release(NEW, EDITED_URL)
+
+    shop.start(outdated, Accept=shop.list_stops(outdated))
+    shop.wait(30)
+
+    assert "the update has a former one" in find_wait(shop.view, shop.get("web")).reason
+    with pytest.raises(InvalidSpec, match=r"shop_web has .* uses an older version"):
+        rotate(shop, b"third-password-0123")
+
+
 def test_common_password_changes_only_where_it_is_a_password(shop):
     worker = with_container(app("worker"), Env=["DB_USER=postgres"], Args=["-U", "postgres"])
     shop.deploy(release(b"postgres", URL % b"postgres", worker))
@@ -329,7 +407,7 @@ def test_edited_file_with_the_former_password_stops_the_deploy(shop):
     rotate(shop, NEW)
     shop.wait(30)
 
-    [hazard] = list_blocking(shop, release(NEW, OLD_URL.replace(b"\n", b"?a=b")))
+    [hazard] = list_blocking(shop, release(NEW, EDITED_URL))
 
     assert "shop_web: it has a former password of shop_db in the secret shop_url" in hazard
 

@@ -265,6 +265,24 @@ def test_plan_stops_at_a_former_password_from_any_source(rotated):
     assert rotated.list_stops(stack(with_password("third"), app("web"))) == []
 
 
+def test_renamed_secret_with_a_former_password_has_one_hazard(rotated):
+    db = with_container(
+        database(secrets=("shop_other",)), Env=["POSTGRES_PASSWORD_FILE=/run/secrets/shop_other"]
+    )
+    renamed = replace(
+        stack(db, app("web")), Secrets=[SecretSpec(Name="shop_other", Data=b"leaked")]
+    )
+
+    assert len(rotated.list_stops(renamed)) == 1
+
+
+def test_variable_with_a_former_password_has_one_hazard(shop):
+    shop.deploy(stack(with_password("leaked-0123")))
+    shop.deploy(stack(with_password("new-0123")))
+
+    assert len(shop.list_stops(stack(with_password("leaked-0123")))) == 1
+
+
 def test_former_password_is_known_after_the_secrets_history_is_gone(rotated):
     remove_stack(rotated)
     for secret in [*rotated.view.secrets]:
