@@ -22,6 +22,7 @@ from agent.host.core.disk_space import (
     describe_space,
     find_largest,
 )
+from skep.api.data_root import STATE_COPIES_DIRECTORY
 from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.clock import Clock, wait_for_poll
 
@@ -40,7 +41,7 @@ _CONSUMER_BY_DIRECTORY: Final = {
     "volumes": Consumer.VOLUMES,
     "build": Consumer.BUILD_CACHE,
     "swarm": Consumer.SWARM,
-    "swarm-backups": Consumer.SWARM,
+    STATE_COPIES_DIRECTORY: Consumer.SWARM,
     "audit": Consumer.AUDIT,
 }
 

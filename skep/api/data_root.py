@@ -8,6 +8,9 @@ from typing import Final
 DEFAULT_DATA_ROOT: Final = "/var/lib/skep"
 DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
+STATE_COPIES_DIRECTORY: Final = "swarm-backups"
+"""Relative to Skep's data root. A manager that leaves keeps a copy of its state there."""
+
 OWN_ENTRIES: Final = (
     *("engine.db", "engine.db-reserve", "engine.db-shm", "engine.db-wal", "engine.db-journal"),
     *("engine.db-mark", "origin.json.copy", "origin.json.copy.new", "origin.json.damaged"),
@@ -15,6 +18,7 @@ OWN_ENTRIES: Final = (
     *("api-port.json.new", "audit", "build", "cluster-volumes", "containers", "docker"),
     *("gateway-logs", "image", "images", "kept-logs", "layers", "migration", "overlay2", "plugins"),
     *("restic", "roots", "sigstore", "swarm", "trash", "volumes", "wireguard"),
+    STATE_COPIES_DIRECTORY,
 )
 """The names that Skep creates in its data root. `skep node rm` deletes no others."""
 

@@ -13,12 +13,12 @@ from skep.api.data_root import DEFAULT_DATA_ROOT, OWN_ENTRIES
 from skep.api.errors import Conflict
 from skep.client.core.names import join_names
 from skep.client.machines.apt import list_packages, run_detached
-from skep.client.machines.core.local_data import assess_data, list_running_containers
+from skep.client.machines.core.local_data import LocalData, assess_data, list_running_containers
 from skep.client.machines.core.record import FILE_SIGNATURE, Departure, Record
 from skep.client.machines.core.removal_state import MachineState
 from skep.client.machines.core.removal_steps import describe_kept_root
 from skep.client.machines.firewall import remove_rules
-from skep.client.machines.local_data import read_local_data
+from skep.client.machines.local_data import list_state_copies, read_local_data
 from skep.client.machines.machine import Machine
 from skep.client.machines.packages.install import CACHE_DIR, PACKAGED_CONFIG
 from skep.client.machines.record import update_record
@@ -122,11 +122,17 @@ exit 0
 """
 
 
-def leave_swarm(machine: Machine, departure: Departure) -> None:
+def leave_swarm(
+    machine: Machine, data: LocalData, departure: Departure, *, ends_cluster: bool
+) -> None:
     """Record which data other nodes have, since nobody can be asked later, and leave."""
     update_record(machine, lambda record: replace(record, departure=departure))
     # The node is no manager any more, but may not have heard so yet.
     machine.api.call("POST", "/swarm/leave", query={"force": 1}, timeout_s=_LEAVE_TIMEOUT_S)
+    # A manager that was removed in its absence cannot know that the cluster goes on without it.
+    new_copies = {*list_state_copies(machine, data.data_root)} - {*data.state_copies}
+    if new_copies and not ends_cluster:
+        machine.run('rm -rf --one-file-system -- "$@"', *sorted(new_copies))
 
 
 def clean_machine(

@@ -216,8 +216,9 @@ def _remove(
     if state is not None:
         machine = machines[state.destination]
         if state.is_member:
+            assert state.data is not None  # its daemon has reported the membership
             print_step(name, "leaving the swarm")
-            leave_swarm(machine, target.departure)
+            leave_swarm(machine, state.data, target.departure, ends_cluster=api is None)
         print_step(name, "cleaning the machine")
         notes = clean_machine(machine, state, target.departure, should_delete_data=args.delete_data)
     if api is not None and target.node is not None:

@@ -12,8 +12,10 @@ import pytest
 
 from skep.api import data_root
 from skep.client.machines import uninstall
+from skep.client.machines.core.local_data import LocalData
 from skep.client.machines.core.record import Departure, Record
 from skep.client.machines.core.removal_state import MachineState
+from skep.client.machines.local_data import list_state_copies
 from skep.client.machines.machine import ScriptResult
 from skep.client.machines.packages.install import PACKAGED_CONFIG
 from skep.client.machines.setup.context import DOCKER_RELAY
@@ -151,6 +153,25 @@ def test_flag_deletes_only_skeps_data_and_leaves_a_usable_data_root(machine):
     assert machine.clean(should_delete_data=True) == ["kept /var/lib/skep, which has site"]
     assert machine.list_files("/var/lib/skep") == ["engine.db", "site"]
     assert (machine.root / "var/lib/skep/engine.db").read_text() == ""
+
+
+def test_flag_deletes_a_managers_kept_state(machine):
+    machine.put("/var/lib/skep/swarm-backups/1-20260131T120000Z/raft.db", "secrets")
+
+    assert machine.clean(should_delete_data=True) == []
+    assert machine.list_files("/var/lib") == []
+
+
+@pytest.mark.parametrize(("ends_cluster", "kept"), [(False, ["1"]), (True, ["1", "2"])])
+def test_leave_keeps_no_state_that_the_cluster_still_has(machine, ends_cluster, kept):
+    root = "/var/lib/skep"
+    machine.put(f"{root}/swarm-backups/1/raft.db", "an earlier cluster")
+    machine.api.call = lambda *_, **__: machine.put(f"{root}/swarm-backups/2/raft.db", "this one")
+    data = LocalData(data_root=root, state_copies=list_state_copies(machine, root))
+
+    uninstall.leave_swarm(machine, data, Departure(), ends_cluster=ends_cluster)
+
+    assert machine.list_files(f"{root}/swarm-backups") == kept
 
 
 def test_entries_that_the_daemon_creates_are_known():

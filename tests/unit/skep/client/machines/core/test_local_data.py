@@ -32,6 +32,7 @@ def test_all_is_unique_that_is_neither_proven_nor_stored_elsewhere():
         ],
         images=[create_image("own"), create_image("pulled", tag=""), create_image("copied")],
         has_audit_log=True,
+        state_copies=["/copies/1"],
     )
 
     result = assess_data(
@@ -40,7 +41,7 @@ def test_all_is_unique_that_is_neither_proven_nor_stored_elsewhere():
 
     assert result.unique == (
         *("the container notes", "the volume uploads", "the volume disk"),
-        *("the image own:1", "the audit log"),
+        *("the image own:1", "the audit log", "the cluster state and secrets in /copies/1"),
     )
     assert result.spare_volumes == ("rows.moved-1", "share")
 
