@@ -73,7 +73,7 @@ def _suggest_rollback(reporter: ServiceReporter, problem: TrafficProblem) -> str
         or not origin == deployed[-1] == find_latest(view, stack)
     ):
         return ""
-    cause = reporter.changes.explain(reporter.service, problem.started_ns)
+    cause = reporter.changes.explain(reporter.service, problem.relapsed_ns or problem.started_ns)
     if cause.deploy != origin or origin.restored_number:
         return ""
     if find_matching_revision(view, stack, take_snapshot(view, stack)) is None:

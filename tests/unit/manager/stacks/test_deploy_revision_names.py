@@ -112,6 +112,26 @@ def test_rollback_is_not_named_if_it_would_undo_another_commands_change(shop):
     assert "rollback" not in finding.Message
 
 
+def test_rollback_is_not_named_for_errors_that_returned_long_after_the_release(shop):
+    for image in ("v1", "v2"):
+        shop.deploy(stack(service("web", image)))
+    started_ns = shop.env.store.now_ns()
+    shop.wait(300)
+    now_ns = shop.env.store.now_ns()
+    problem = TrafficProblem(
+        level=FindingLevel.ERROR,
+        reason=ERROR_RATE,
+        message="",
+        started_ns=started_ns,
+        relapsed_ns=now_ns,
+    )
+    reporter = ServiceReporter(shop.view, shop.get("web"), RecentChanges(shop.view), now_ns)
+
+    (finding,) = check_traffic(reporter, [problem])
+
+    assert "rollback" not in finding.Message
+
+
 def test_errors_after_a_restore_of_the_cluster_are_not_blamed_on_a_release(shop):
     for image in ("v1", "v2"):
         shop.deploy(stack(service("web", image)))
