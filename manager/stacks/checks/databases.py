@@ -36,10 +36,8 @@ from manager.state.queries.replication import has_postgres_members
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import get_original_name, list_stored_versions
-from manager.state.queries.stacks import keeps_old_behavior
 from manager.state.queries.variables import hide_contents, read_content, read_variables
 from manager.trust.core.checks import get_image
-from skep.api.behavior_changes.v0_6 import LOST_RECIPE_PASSWORDS
 from skep.api.databases import is_within
 from skep.api.field_changes import is_password_name
 from skep.api.labels.secret_variables import find_source, list_sources
@@ -142,8 +140,8 @@ def _iter_database_hazards(
     adopted = [name for name in list_managed_passwords(new) if after.get(name)]
     if not list_managed_passwords(old) and (unproven := _list_unproven(comparison, new, adopted)):
         # Whoever has accepted one value has not checked another.
-        is_older = keeps_old_behavior(tx, new, LOST_RECIPE_PASSWORDS)
-        values = [] if is_older else [_digest_values(tx, new, unproven)]
+        names_values = comparison.rules.names_declared_passwords
+        values = [_digest_values(tx, new, unproven)] if names_values else []
         yield Remark.hazard(
             HazardKind.CREDENTIAL,
             f"service {new.Name}",

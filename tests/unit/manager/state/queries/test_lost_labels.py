@@ -194,12 +194,14 @@ def test_lost_recipe_returns_with_the_password_that_it_had_set(shop, defaults, s
 
 
 def test_lost_recipe_stops_at_a_password_that_it_had_not_set(shop):
+    shop.set_level(CompatibilityLevel.V0_5)  # a newer level refuses the rotation
     shop.deploy(without_client(b"old"))
     remove_labels(shop, "db")
     rotate(shop, b"new")
     shop.wait(60)
+    shop.set_level(CompatibilityLevel.V0_6)
 
-    assert len(shop.list_stops(without_client(b"new"))) == 1
+    assert len(shop.list_stops(without_client(b"new"), Defaults=StackDefaults.V0_6)) == 1
 
 
 def test_recipe_that_a_deploy_has_removed_stops_at_its_return(shop):
