@@ -134,7 +134,7 @@ def _iter_migration_hazards(
 def _iter_lockout_hazards(
     comparison: Comparison, changes: Mapping[str, DatabaseChange]
 ) -> Iterator[Remark]:
-    """Name each password that a recipe changes, for the defaults that lack `check_copies`."""
+    """Name each password that a recipe changes, for the levels that lack `check_copies`."""
     if comparison.rules.searches_passwords:
         return
     tx, after = comparison.tx, comparison.after

@@ -197,16 +197,18 @@ LOST_RECIPE_PASSWORDS: Final = _gated(
     "refuses the rotation if the label is lost, and gives that hazard another name",
     affects=services(predicates.has_database_recipe),
 )
-PASSWORD_COPIES: Final = _stack_default(
+PASSWORD_COPIES: Final = _gated(
     "a plan that leaves a service with a declared database's former password",
     "stops only if the password changes, and is a whole value or stands in a URL",
     "also stops for one in a file or a command, and for one that returns",
+    affects=services(predicates.has_database_recipe),
 )
-KEPT_PASSWORDS: Final = _stack_default(
+KEPT_PASSWORDS: Final = _gated(
     "a plan that sets a former password in a database, or any other one after the database's "
     "removal",
     "has a warning",
     "has a blocking hazard",
+    affects=services(predicates.has_database_recipe),
 )
 RENAMED_SECRETS: Final = _stack_default(
     "a plan that gives a service a secret's replaced value under another name, as by a rename",

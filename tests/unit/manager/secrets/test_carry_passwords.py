@@ -284,6 +284,16 @@ def test_outdated_url_with_an_edit_cannot_be_rotated_in(shop):
     assert rotate_url(shop, NEW_URL.replace(b"\n", b"?a=b")).Warnings == []
 
 
+def test_outdated_url_stops_the_plan_of_a_stack_with_older_defaults(shop):
+    shop.deploy(release(), Defaults=StackDefaults.V0_5)
+    rotate(shop, NEW)
+    shop.wait(60)
+
+    [hazard] = list_blocking(shop, release(NEW, EDITED_URL))
+
+    assert hazard.startswith("service shop_web: it has a former password of shop_db")
+
+
 def test_older_level_only_warns_of_a_former_password_in_a_url(shop):
     shop.set_level(CompatibilityLevel.V0_5)
     shop.deploy(release(), Defaults=StackDefaults.V0_5)

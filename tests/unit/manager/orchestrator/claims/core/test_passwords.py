@@ -91,13 +91,17 @@ def test_only_a_password_that_the_kept_data_may_lack_stops(shop, before, after, 
     assert len(shop.list_stops(stack(after))) == count
 
 
-def test_older_defaults_only_warn(shop):
+@pytest.mark.parametrize(
+    ("level", "is_blocking"), [(CompatibilityLevel.V0_5, False), (CompatibilityLevel.V0_6, True)]
+)
+def test_level_decides_whether_older_defaults_only_warn(shop, level, is_blocking):
+    shop.set_level(level)
     shop.deploy(release(b"first"))
     remove_stack(shop)
 
     [hazard] = shop.plan(release(b"second"), Defaults=StackDefaults.V0_5).Hazards
 
-    assert (hazard.Kind, hazard.Name) == ("credential", "")
+    assert (hazard.Kind, bool(hazard.Name)) == ("credential", is_blocking)
 
 
 def test_removal_by_a_scopes_deployer_records_the_password():
