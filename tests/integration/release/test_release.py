@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.integration.cluster.releases import OFFLINE_PIP, create_environment
+from tests.integration.cluster.releases import OFFLINE_PIP, create_environment, find_python
 from tests.manual.pages import example
 from tests.support.client_wheel import download_libraries, hash_file
 from tests.support.programs import require_program
@@ -171,8 +171,9 @@ def test_package_names_its_commit_its_address_and_its_key(release, tmp_path):
     check("dpkg-deb", "--extract", package, tmp_path)
     (origin,) = tmp_path.glob("usr/lib/skep/**/skep/process/release.json")
     key = " ".join((release.keys / "checksums.key.pub").read_text().split()[:2])
+    libraries = origin.parents[2]
 
-    output = check(sys.executable, "-S", "-m", "skep", "--version", cwd=origin.parents[2])
+    output = check(find_python(libraries), "-S", "-m", "skep", "--version", cwd=libraries)
 
     assert output == format_version(release)
     assert check("dpkg-deb", "--field", package, "Skep-Revision") == f"{release.commit[:7]}\n"
@@ -185,6 +186,7 @@ def test_pipx_installs_the_client(release, shell, tmp_path):
     variables = {
         "PIPX_HOME": str(tmp_path / "pipx"),
         "PIPX_BIN_DIR": str(tmp_path / "bin"),
+        "PIPX_DEFAULT_PYTHON": sys.executable,  # the libraries are for this Python
         "PATH": f"{tmp_path}/bin:{os.environ['PATH']}",
         "PIP_NO_INDEX": "1",
         "PIP_FIND_LINKS": str(download_libraries()),
