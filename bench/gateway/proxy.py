@@ -358,8 +358,6 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                         "retries": _route("retries", repeats=True),
                     }
                 )
-                await asyncio.sleep(
-                    1
                 (worker,) = await api.list_worker_pids()
                 plain = _start_plain(stack, directory, has_log=False)
                 plain_with_log = _start_plain(stack, directory, has_log=True)
