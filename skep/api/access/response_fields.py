@@ -394,7 +394,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "WatchStatus": classify("StartedAt EndsAt", Reason=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
         "StackServiceStatus": classify("Name Image", Message=MESSAGE, Unproven=MESSAGE, Settings=MESSAGE, Notes=MESSAGE, HealthOutput=OMITTED_LOGS),
-        "StackStatus": classify("Name"),
+        "StackStatus": classify("Name LostEndpoints"),
     },
     "skep.api.types.deploys.environments": {"StackEnvironment": classify("Name"), "PreviewRemoval": classify("Objects Nodes", Waiting=MESSAGE), "EnvironmentStatus": classify("Name Addresses ExpiresAt")},
     "skep.api.types.data.database_settings": {"SettingsReport": classify("Names")},

@@ -1046,6 +1046,7 @@ export interface StackStatus {
   Defaults: "0.3.0" | "0.4.0" | "0.5.0" | "0.6.0";
   FailedTasks: Array<FailedTask>;
   Environment?: EnvironmentStatus;
+  LostEndpoints?: Array<string>;
 }
 
 export interface StackSummary {
