@@ -22,13 +22,23 @@ from skep.api.types.deploys.contents import RotationState as R
 from skep.api.types.deploys.stacks import DeployState as S
 from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.objects import Driver
-from skep.api.types.secrets import FileTarget, SecretSpec
+from skep.api.types.secrets import FileTarget
 from skep.api.types.services import UpdateConfig
 from tests.stateful import synced
 from tests.stateful.generated import build_spec
 from tests.stateful.specs import with_container
 from tests.unit.manager.access.admission.harness import IN_SHOP, Teams, refused, secret
 from tests.unit.manager.orchestrator.claims.world import app
+from tests.unit.manager.secrets.copies import (
+    DB,
+    EDITED_URL,
+    NEW,
+    NEW_URL,
+    OLD,
+    OLD_URL,
+    URL,
+    release,
+)
 from tests.unit.manager.secrets.sealed.harness import seal, to_file
 from tests.unit.manager.stacks.databases import (
     FROM_FILE,
@@ -40,18 +50,6 @@ from tests.unit.manager.stacks.databases import (
     rotate,
 )
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, stack
-
-OLD, NEW = b"old-password-0123", b"new p@ssword"
-URL = b"postgres://postgres:%b@db/postgres\n"
-OLD_URL, NEW_URL = URL % OLD, URL % b"new%20p%40ssword"
-EDITED_URL = OLD_URL.replace(b"\n", b"?a=b")
-DB = with_container(database(secrets=("shop_key",)), Env=FROM_FILE)
-
-
-def release(key=OLD, url=OLD_URL, *others, url_labels=None, **options):
-    spec = stack(DB, app("web", secrets=("shop_url",), **options), *others, key=key)
-    copy = SecretSpec(Name="shop_url", Data=url, Labels=url_labels or {})
-    return replace(spec, Secrets=[*spec.Secrets, copy])
 
 
 def read(shop, name="shop_url"):

@@ -10,7 +10,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.deploys.stacks import StackDefaults
-from tests.unit.manager.secrets import test_carry_passwords as copies
+from tests.unit.manager.secrets import copies
 from tests.unit.manager.stacks.databases import release, rotate
 
 
