@@ -29,10 +29,8 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.leftovers import find_swarm_leftovers
-from tests.integration.cluster.services import create_service, tasks, wait_for_tasks
-from tests.integration.cluster.swarm import wait_for_node_state
+from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.task_networks import (
-    SLEEP,
     between_lookups,
     get_health,
     resolve,
@@ -107,25 +105,6 @@ def test_query_that_a_killed_daemon_has_not_read_is_answered(swarm: Cluster, cli
             os.kill(holder, signal.SIGCONT)
 
         assert int.from_bytes(resolver.recv(4096)[6:8]) == 2  # the number of answers
-
-
-def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster, client: Path) -> None:
-    """The node is only disconnected meanwhile, and its task gets no stand-in."""
-    manager, worker, _ = swarm
-    create_service(manager, "idle", "--replicas", "3", *SLEEP)
-    before = {task["ID"] for task in wait_for_tasks(manager, "idle", 3)}
-    assert worker.docker("ps", "-qf", "name=idle").stdout
-
-    worker.crash()
-
-    try:
-        wait_for_node_state(manager, worker, "Disconnected")
-    finally:
-        worker.start()
-    wait_for_node_state(manager, worker, "Ready")
-    assert before == {task["ID"] for task in tasks(manager, "idle")}
-    manager.docker("service", "rm", "idle")
-    wait_until(lambda: not worker.docker("ps", "-aqf", "name=idle").stdout, "the task's removal")
 
 
 def open_resolver_socket(namespace: Path) -> socket.socket:

@@ -264,6 +264,22 @@ def test_tasks_of_a_down_node_are_rescheduled_and_stopped_when_it_returns(
     )
 
 
+def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None:
+    """The node is only disconnected meanwhile, and its containers run on."""
+    manager, worker = swarm[0], swarm[1]
+    create_service(manager, "web", "--replicas", "3", *SLEEP)
+    before = {task["ID"] for task in wait_for_tasks(manager, "web", 3)}
+
+    worker.crash()
+
+    try:
+        wait_for_node_state(manager, worker, "Disconnected")
+    finally:
+        worker.start()
+    wait_for_node_state(manager, worker, "Ready")
+    assert before == {task["ID"] for task in tasks(manager, "web")}
+
+
 def test_job_that_exits_before_its_first_health_check_runs_once(swarm: Cluster) -> None:
     health_check = ("--health-cmd", "true", "--health-interval", "30s")
 

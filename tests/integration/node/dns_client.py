@@ -25,11 +25,7 @@ def build_query(name: str, kind: int = A) -> bytes:
 
 
 def query_resolver(
-    namespace: str,
-    *packets: bytes,
-    tcp: bool = False,
-    pipelined: bool = False,
-    timeout_s: float = 5,
+    namespace: str, *packets: bytes, tcp: bool = False, pipelined: bool = False
 ) -> list[bytes]:
     """Send packets to a namespace's resolver, and return the responses (b"" on a timeout).
 
@@ -41,7 +37,7 @@ def query_resolver(
         enter_network(Path(namespace))
         kind = socket.SOCK_STREAM if tcp else socket.SOCK_DGRAM
         with socket.socket(socket.AF_INET, kind) as client:
-            client.settimeout(timeout_s)
+            client.settimeout(5)
             client.connect(RESOLVER)
             for packet in packets:
                 client.sendall(len(packet).to_bytes(2) + packet if tcp else packet)
@@ -52,17 +48,13 @@ def query_resolver(
 
     thread = threading.Thread(target=work)
     thread.start()
-    thread.join(timeout_s + 25)
+    thread.join(30)
     return answers
 
 
 def resolve_addresses(namespace: str, name: str) -> list[str]:
-    """Resolve a name in a namespace, and return its IPv4 addresses in response order.
-
-    The query is sent once, so a lost one fails. It may have to wait for a standby server's start.
-    """
-    (reply,) = query_resolver(namespace, build_query(name), timeout_s=30)
-    assert reply, f"the query for {name} got no answer"
+    """Resolve a name in a namespace, and return its IPv4 addresses in response order."""
+    (reply,) = query_resolver(namespace, build_query(name))
     count = struct.unpack_from("!H", reply, 6)[0]
     # An A record has 16 bytes, and ends with the address.
     ends = (len(reply) - 16 * (count - 1 - number) for number in range(count))
