@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 
+import structlog
+
 from engine.events.bus import EventBus
 from engine.gateway import gateway
 from engine.gateway.access_log.writer import AccessLogWriter
@@ -70,7 +72,7 @@ def create_networks_env(
         host_ports.RootlessPorts(current.host_sockets_fd) if current.is_rootless else BoundPorts()
     )
     resources.callback(reservations.close)
-    name_servers = DnsServers()
+    name_servers = DnsServers(structlog.get_logger(__name__))
     resources.callback(name_servers.close_all)
     networks = NetworksEnv(
         settings=settings,

@@ -2,6 +2,8 @@
 
 It answers DNS queries from the daemon's last snapshot, and forwards queries for external names
 upstream. It also aborts the HTTP gateway's connections to unresponsive nodes.
+
+A query is usually waiting when the server starts, so it imports no more than DNS needs.
 """
 
 from __future__ import annotations
@@ -9,33 +11,31 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from pathlib import Path
 
-import structlog
-
-from engine.gateway.haproxy import dead_connections
 from engine.networks.adapters.dns_server import DnsServers
 from engine.networks.core.dns import AnswerCache, DnsDirectory, Forward
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
-from skep.process.clock import SystemClock
-from skep.process.logs import configure_logging
 from skep.process.tasks import cancel
-
-log = structlog.get_logger(__name__)
 
 _DRAIN_TIMEOUT_S = 5.0
 
 
+class _NoLog:
+    def debug(self, event: str, **fields: object) -> None:
+        """Drop the event: the next daemon takes all of the server's output for an error."""
+
+
 def run(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
     """Serve until EOF on stdin."""
-    configure_logging("error", "text")
     asyncio.run(_serve(snapshot_descriptor, namespaces))
 
 
 async def _serve(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
-    snapshot, directory, servers = read_snapshot(snapshot_descriptor), DnsDirectory(), DnsServers()
+    snapshot, directory = read_snapshot(snapshot_descriptor), DnsDirectory()
+    servers = DnsServers(_NoLog())
     for key, entries in snapshot.entries.items():
         directory.put(key, entries)
     watchers = []
@@ -72,7 +72,11 @@ async def _start_resolver(
 
 
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
-    try:
-        await dead_connections.watch_without_daemon(directory, namespace, SystemClock())
-    except Exception:  # keep serving DNS; the next daemon copies this error to its own log
-        log.exception("standby.gateway_not_watched")
+    watch = await asyncio.to_thread(_import_gateway_watch)
+    await watch(directory, namespace)
+
+
+def _import_gateway_watch() -> Callable[[Path, Path], Awaitable[None]]:
+    from engine.standby import gateway  # noqa: PLC0415  (structlog would double the start time)
+
+    return gateway.watch

@@ -6,15 +6,12 @@ import asyncio
 import secrets
 import socket
 from collections.abc import Sequence
-
-import structlog
+from typing import Protocol
 
 from engine.networks.core.dns import error_response
 from engine.networks.core.dns_message import REFUSED, SERVFAIL, get_rcode, is_answer_to, with_id
 from skep.process.streams import send
 from skep.process.tasks import wait_readable
-
-log = structlog.get_logger(__name__)
 
 _PORT = 53
 _MAX_SERVERS = 3
@@ -23,13 +20,21 @@ _MAX_CONCURRENT_QUERIES = 1024
 _MAX_MESSAGE_BYTES = 65535
 
 
+class DebugLog(Protocol):
+    """A logger that is passed in, so that the standby server starts without a log library."""
+
+    def debug(self, event: str, **fields: object) -> object:
+        """Log an event."""
+
+
 class DnsForwarder:
     """Queries upstream servers in order, from the host's network namespace, until one answers.
 
     To resist spoofing, each query uses a random id and its own socket with a random source port.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, log: DebugLog) -> None:
+        self._log = log
         self._query_limit = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
 
     async def forward(self, packet: bytes, servers: Sequence[str], *, over_tcp: bool) -> bytes:
@@ -45,7 +50,7 @@ class DnsForwarder:
                     async with asyncio.timeout(_TIMEOUT_S):
                         reply = await (_query_tcp if over_tcp else _query_udp)(server, query)
                 except (OSError, EOFError, TimeoutError) as error:
-                    log.debug("dns.server_silent", server=server, reason=str(error))
+                    self._log.debug("dns.server_silent", server=server, reason=str(error))
                     continue
                 last_reply = reply
                 if get_rcode(reply) not in {SERVFAIL, REFUSED}:

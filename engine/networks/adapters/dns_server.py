@@ -15,10 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import structlog
-
 from engine.adapters.own_thread import run_in_new_thread
-from engine.networks.adapters.dns_forwarder import DnsForwarder
+from engine.networks.adapters.dns_forwarder import DebugLog, DnsForwarder
 from engine.networks.adapters.host_links import translate_errors
 from engine.networks.adapters.netns import enter_network
 from engine.networks.adapters.nft_context import run_in_current_namespace
@@ -27,8 +25,6 @@ from engine.networks.core.dns_message import REFUSED, is_answer_to, pack_status_
 from engine.networks.ports.network import QueryHandler
 from skep.api.errors import Internal
 from skep.process.streams import send
-
-log = structlog.get_logger(__name__)
 
 _MAX_DATAGRAMS_PER_WAKEUP = 32
 _MAX_UDP_BYTES = 4096
@@ -80,11 +76,12 @@ class DnsServers:
     on_change:  called when a resolver has been opened or closed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, log: DebugLog) -> None:
+        self._log = log
         self.inherited: dict[str, list[socket.socket]] = {}
         self.on_change: Callable[[], None] = lambda: None
         self._resolvers: dict[str, _Resolver] = {}
-        self._forwarder = DnsForwarder()
+        self._forwarder = DnsForwarder(log)
 
     async def open(
         self,
@@ -180,13 +177,13 @@ class DnsServers:
             if isinstance(reply, Forward):
                 self._forward(resolver, packet, sender, loop)
             elif reply is not None:
-                _send(resolver, reply, sender)
+                self._send(resolver, reply, sender)
 
     def _forward(
         self, resolver: _Resolver, packet: bytes, sender: Any, loop: asyncio.AbstractEventLoop
     ) -> None:
         if len(resolver.tasks) >= _MAX_PENDING_FORWARDS:
-            _send(resolver, error_response(packet, REFUSED), sender)
+            self._send(resolver, error_response(packet, REFUSED), sender)
             return
         task = loop.create_task(self._relay(resolver, packet, sender))
         resolver.tasks.add(task)
@@ -194,7 +191,7 @@ class DnsServers:
 
     async def _relay(self, resolver: _Resolver, packet: bytes, sender: Any) -> None:
         reply = await self._forwarder.forward(packet, resolver.upstreams(), over_tcp=False)
-        _send(resolver, reply, sender)
+        self._send(resolver, reply, sender)
 
     async def _serve_connection(
         self, resolver: _Resolver, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -219,18 +216,17 @@ class DnsServers:
                 async with asyncio.timeout(_IDLE_TIMEOUT_S):
                     await send(writer, len(reply).to_bytes(2) + reply)
         except (OSError, EOFError, TimeoutError) as error:
-            log.debug("dns.conversation_ended", reason=str(error))
+            self._log.debug("dns.conversation_ended", reason=str(error))
         finally:
             resolver.tasks.discard(task)
             writer.close()
 
-
-def _send(resolver: _Resolver, reply: bytes, sender: Any) -> None:
-    try:
-        resolver.udp_socket.sendto(reply, sender)
-    except OSError as error:
-        # The client or its namespace no longer exists, or its buffer is full and it will retry.
-        log.debug("dns.answer_lost", reason=str(error))
+    def _send(self, resolver: _Resolver, reply: bytes, sender: Any) -> None:
+        try:
+            resolver.udp_socket.sendto(reply, sender)
+        except OSError as error:
+            # The client or its namespace is gone, or its buffer is full and it will retry.
+            self._log.debug("dns.answer_lost", reason=str(error))
 
 
 def _listen(namespace: Path, sockets: list[socket.socket]) -> None:

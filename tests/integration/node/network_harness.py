@@ -10,6 +10,8 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import structlog
+
 from engine.events.bus import EventBus
 from engine.keeper.wiring import HostKeeper
 from engine.network_wiring import add_builtin_drivers
@@ -153,7 +155,7 @@ def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
         Nftables(settings.firewall_table, ruleset=ruleset),
         BoundPorts(),
         EventBus(SystemClock()),
-        DnsServers(),
+        DnsServers(structlog.get_logger()),
         KernelFlows(),
     )
     env = OverlayEnv(
