@@ -103,7 +103,7 @@ class StackRules:
     searches_passwords = _by_defaults_or_level(v0_6.PASSWORD_COPIES)
     stops_at_kept_passwords = _by_defaults_or_level(v0_6.KEPT_PASSWORDS)
     names_declared_passwords = _by_defaults_or_level(v0_6.LOST_RECIPE_PASSWORDS)
-    stops_at_renamed_secrets = _by_defaults(v0_6.RENAMED_SECRETS)
+    stops_at_renamed_secrets = _by_defaults_or_level(v0_6.RENAMED_SECRETS)
     restores_settings_in_secrets = _by_defaults(v0_5.ENV_SECRET_SETTINGS)
     refuses_stale_variables = _by_defaults_or_level(v0_5.STALE_VARIABLES)
 

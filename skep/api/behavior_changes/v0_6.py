@@ -210,10 +210,11 @@ KEPT_PASSWORDS: Final = _gated(
     "has a blocking hazard",
     affects=services(predicates.has_database_recipe),
 )
-RENAMED_SECRETS: Final = _stack_default(
+RENAMED_SECRETS: Final = _gated(
     "a plan that gives a service a secret's replaced value under another name, as by a rename",
     "has a warning",
     "has a blocking hazard",
+    affects=no_object,
 )
 LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
     "the abort of a rollout whose canary has traffic, while no old task serves",

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.deploys.stacks import StackDefaults
 from skep.api.types.secrets import SecretSpec
 from tests.stateful.specs import with_container
@@ -60,7 +61,7 @@ def with_secrets(**values):
     ("defaults", "values", "stop_count"),
     [
         (StackDefaults.V0_6, {"renamed": b"old"}, 1),
-        (StackDefaults.V0_5, {"renamed": b"old"}, 0),
+        (StackDefaults.V0_5, {"renamed": b"old"}, 1),
         (StackDefaults.V0_6, {"renamed": b"new"}, 0),
         (StackDefaults.V0_6, {"key": b"new", "fallback": b"old"}, 0),
     ],
@@ -71,6 +72,15 @@ def test_renamed_secret_with_a_replaced_value_stops_the_deploy(shop, defaults, v
     shop.wait(60)
 
     assert len(shop.list_stops(with_secrets(**values))) == stop_count
+
+
+def test_renamed_secret_stops_no_deploy_at_an_older_level(shop):
+    shop.set_level(CompatibilityLevel.V0_5)
+    shop.deploy(with_secrets(key=b"old"), Defaults=StackDefaults.V0_5)
+    rotate(shop, b"new")
+    shop.wait(60)
+
+    assert shop.list_stops(with_secrets(renamed=b"old")) == []
 
 
 def test_rollback_across_a_rename_stops_at_a_replaced_value(shop):
