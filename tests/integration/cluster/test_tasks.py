@@ -269,6 +269,7 @@ def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None
     manager, worker = swarm[0], swarm[1]
     create_service(manager, "web", "--replicas", "3", *SLEEP)
     before = {task["ID"] for task in wait_for_tasks(manager, "web", 3)}
+    log_size = len(manager.log.read_text())
 
     worker.crash()
 
@@ -277,7 +278,8 @@ def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None
     finally:
         worker.start()
     wait_for_node_state(manager, worker, "Ready")
-    assert before == {task["ID"] for task in tasks(manager, "web")}
+    after = {task["ID"] for task in tasks(manager, "web")}
+    assert after == before, manager.log.read_text()[log_size:]
 
 
 def test_job_that_exits_before_its_first_health_check_runs_once(swarm: Cluster) -> None:
