@@ -22,7 +22,7 @@ from agent.host.core.disk_space import (
     describe_space,
     find_largest,
 )
-from skep.api.data_root import STATE_COPIES_DIRECTORY
+from skep.api.data_root import STATE_BACKUPS_DIRECTORY
 from skep.api.types.monitoring.node_health import NodeProblem
 from skep.process.clock import Clock, wait_for_poll
 
@@ -41,7 +41,7 @@ _CONSUMER_BY_DIRECTORY: Final = {
     "volumes": Consumer.VOLUMES,
     "build": Consumer.BUILD_CACHE,
     "swarm": Consumer.SWARM,
-    STATE_COPIES_DIRECTORY: Consumer.SWARM,
+    STATE_BACKUPS_DIRECTORY: Consumer.SWARM,
     "audit": Consumer.AUDIT,
 }
 

@@ -8,7 +8,7 @@ from typing import Final
 DEFAULT_DATA_ROOT: Final = "/var/lib/skep"
 DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
-STATE_COPIES_DIRECTORY: Final = "swarm-backups"
+STATE_BACKUPS_DIRECTORY: Final = "swarm-backups"
 """Relative to Skep's data root. A manager that leaves keeps a copy of its state there."""
 
 OWN_ENTRIES: Final = (
@@ -18,7 +18,7 @@ OWN_ENTRIES: Final = (
     *("api-port.json.new", "audit", "build", "cluster-volumes", "containers", "docker"),
     *("gateway-logs", "image", "images", "kept-logs", "layers", "migration", "overlay2", "plugins"),
     *("restic", "roots", "sigstore", "swarm", "trash", "volumes", "wireguard"),
-    STATE_COPIES_DIRECTORY,
+    STATE_BACKUPS_DIRECTORY,
 )
 """The names that Skep creates in its data root. `skep node rm` deletes no others."""
 

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from skep.api.data_root import STATE_COPIES_DIRECTORY
+from skep.api.data_root import STATE_BACKUPS_DIRECTORY
 from skep.api.errors import InvalidArgument
 from skep.process.atomic_files import TEMPORARY_SUFFIX, fsync_paths
 
@@ -25,7 +25,7 @@ _SKIPPED: Final = re.compile(r"tasks\.db.*|history|lost\+found|\.lock")
 
 def create_backup(directory: Path) -> Path:
     """Copy a stopped node's files; return the copy's folder."""
-    root = directory.with_name(STATE_COPIES_DIRECTORY)
+    root = directory.with_name(STATE_BACKUPS_DIRECTORY)
     root.mkdir(mode=0o700, exist_ok=True)
     # The number gives the order, since the clock may be wrong.
     number = 1 + max((int(m[1]) for m in map(_NAME.fullmatch, os.listdir(root)) if m), default=0)
@@ -41,7 +41,7 @@ def check_backup(backup: Path, directory: Path) -> None:
     """Check that a folder has a manager's files. Errors: InvalidArgument."""
     has_files = all((backup / name).is_file() for name in ("node.json", "raft.db"))
     if not has_files or backup.resolve() == directory.resolve():
-        root = directory.with_name(STATE_COPIES_DIRECTORY)
+        root = directory.with_name(STATE_BACKUPS_DIRECTORY)
         raise InvalidArgument(f"{backup} is not a manager's backup, like those in {root}")
 
 

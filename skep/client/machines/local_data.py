@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.data_root import STATE_COPIES_DIRECTORY
+from skep.api.data_root import STATE_BACKUPS_DIRECTORY
 from skep.api.types.containers import ContainerSummary
 from skep.api.types.distribution.image_cleanup import StoredImage, StoredName
 from skep.api.types.images import ImageSummary
@@ -36,7 +36,7 @@ def read_local_data(machine: Machine) -> LocalData:
         volumes=api.get("/volumes", _VolumeList).Volumes or (),
         images=_list_images(machine),
         has_audit_log=bool(machine.run(_FIND_AUDIT_LOG, data_root).stdout.strip()),
-        state_copies=list_state_copies(machine, data_root),
+        state_backups=list_state_backups(machine, data_root),
     )
     if not describe_live_task_volumes(data):
         return data
@@ -48,9 +48,9 @@ def read_local_data(machine: Machine) -> LocalData:
     return replace(data, volumes=[by_name.get(volume.Name, volume) for volume in data.volumes])
 
 
-def list_state_copies(machine: Machine, data_root: str) -> list[str]:
+def list_state_backups(machine: Machine, data_root: str) -> list[str]:
     """Return the paths of the copies that a machine has kept when it left a swarm as a manager."""
-    return machine.run(_LIST_ENTRIES, f"{data_root}/{STATE_COPIES_DIRECTORY}").stdout.splitlines()
+    return machine.run(_LIST_ENTRIES, f"{data_root}/{STATE_BACKUPS_DIRECTORY}").stdout.splitlines()
 
 
 def _list_images(machine: Machine) -> list[StoredImage]:

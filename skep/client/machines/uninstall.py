@@ -18,7 +18,7 @@ from skep.client.machines.core.record import FILE_SIGNATURE, Departure, Record
 from skep.client.machines.core.removal_state import MachineState
 from skep.client.machines.core.removal_steps import describe_kept_root
 from skep.client.machines.firewall import remove_rules
-from skep.client.machines.local_data import list_state_copies, read_local_data
+from skep.client.machines.local_data import list_state_backups, read_local_data
 from skep.client.machines.machine import Machine
 from skep.client.machines.packages.install import CACHE_DIR, PACKAGED_CONFIG
 from skep.client.machines.record import update_record
@@ -130,9 +130,9 @@ def leave_swarm(
     # The node is no manager any more, but may not have heard so yet.
     machine.api.call("POST", "/swarm/leave", query={"force": 1}, timeout_s=_LEAVE_TIMEOUT_S)
     # A manager that was removed in its absence cannot know that the cluster goes on without it.
-    new_copies = {*list_state_copies(machine, data.data_root)} - {*data.state_copies}
-    if new_copies and not ends_cluster:
-        machine.run('rm -rf --one-file-system -- "$@"', *sorted(new_copies))
+    new_backups = {*list_state_backups(machine, data.data_root)} - {*data.state_backups}
+    if new_backups and not ends_cluster:
+        machine.run('rm -rf --one-file-system -- "$@"', *sorted(new_backups))
 
 
 def clean_machine(

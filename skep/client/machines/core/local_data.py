@@ -28,7 +28,7 @@ class LocalData(Struct, frozen=True, kw_only=True):
     volumes: Sequence[Volume] = ()
     images: Sequence[StoredImage] = ()
     has_audit_log: bool = False
-    state_copies: Sequence[str] = ()
+    state_backups: Sequence[str] = ()
 
 
 def list_running_containers(data: LocalData) -> list[str]:
@@ -109,7 +109,7 @@ def assess_data(data: LocalData | None, departure: Departure) -> Departure:
         and not any(image.is_in_registry(name.Repository) for name in image.Names)
     )
     unique += ["the audit log"] * data.has_audit_log
-    unique += (f"the cluster state and secrets in {path}" for path in data.state_copies)
+    unique += (f"the cluster state and secrets in {path}" for path in data.state_backups)
     return replace(
         departure, data_root=data.data_root, unique=(*unique,), spare_volumes=(*sorted(spare),)
     )

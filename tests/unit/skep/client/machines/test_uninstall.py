@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 from hashlib import md5
+from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,7 +16,7 @@ from skep.client.machines import uninstall
 from skep.client.machines.core.local_data import LocalData
 from skep.client.machines.core.record import Departure, Record
 from skep.client.machines.core.removal_state import MachineState
-from skep.client.machines.local_data import list_state_copies
+from skep.client.machines.local_data import list_state_backups
 from skep.client.machines.machine import ScriptResult
 from skep.client.machines.packages.install import PACKAGED_CONFIG
 from skep.client.machines.setup.context import DOCKER_RELAY
@@ -167,16 +168,25 @@ def test_leave_keeps_no_state_that_the_cluster_still_has(machine, ends_cluster, 
     root = "/var/lib/skep"
     machine.put(f"{root}/swarm-backups/1/raft.db", "an earlier cluster")
     machine.api.call = lambda *_, **__: machine.put(f"{root}/swarm-backups/2/raft.db", "this one")
-    data = LocalData(data_root=root, state_copies=list_state_copies(machine, root))
+    data = LocalData(data_root=root, state_backups=list_state_backups(machine, root))
 
     uninstall.leave_swarm(machine, data, Departure(), ends_cluster=ends_cluster)
 
     assert machine.list_files(f"{root}/swarm-backups") == kept
 
 
+def iter_data_root_paths(file):
+    """Yield the paths in the data root that a module names, by a literal or by a constant."""
+    source = file.read_text()
+    yield from re.findall(r'data_root / "([^"]+)', source)
+    for constant in re.findall(r"data_root / ([A-Z_]+)\b", source):
+        module = ".".join(file.relative_to(_SOURCE).with_suffix("").parts)
+        yield str(getattr(import_module(module), constant))
+
+
 def test_entries_that_the_daemon_creates_are_known():
     files = (file for name in ("agent", "engine") for file in (_SOURCE / name).rglob("*.py"))
-    names = {n for file in files for n in re.findall(r'data_root / "([^"/]+)', file.read_text())}
+    names = {path.partition("/")[0] for file in files for path in iter_data_root_paths(file)}
 
     assert names - {*data_root.OWN_ENTRIES} == set()
 

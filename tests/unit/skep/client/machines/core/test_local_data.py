@@ -32,7 +32,7 @@ def test_all_is_unique_that_is_neither_proven_nor_stored_elsewhere():
         ],
         images=[create_image("own"), create_image("pulled", tag=""), create_image("copied")],
         has_audit_log=True,
-        state_copies=["/copies/1"],
+        state_backups=["/copies/1"],
     )
 
     result = assess_data(
