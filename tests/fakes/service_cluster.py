@@ -37,6 +37,7 @@ from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.retention_loop import RetentionLoop
 from manager.services.create import create_service
 from manager.services.update import update_service
+from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
@@ -54,6 +55,8 @@ from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 
 S = TaskState
+# A write takes about twenty iterations of the event loop, and a wait for a turn twelve more.
+_QUIET_ITERATIONS = 60
 
 
 class SimulatedAgent:
@@ -234,8 +237,20 @@ class ServiceCluster:
         """Advance the clock in small steps until a condition holds."""
         async with asyncio.timeout(5):
             while not condition():
+                view = self.store.view()
                 await asyncio.sleep(0.001)
+                await self._finish_reactions(view)
                 self.advance(0.1)
+
+    async def _finish_reactions(self, view: View) -> None:
+        """If the store has changed since `view`, wait until all loops have reacted.
+
+        Otherwise the machine's load decides whether a test sees one reaction without the others.
+        """
+        while view is not self.store.view():
+            view = self.store.view()
+            for _ in range(_QUIET_ITERATIONS):
+                await asyncio.sleep(0)
 
     async def settle_with_failovers(self, condition: Callable[[], bool]) -> None:
         """Like `settle`, with a new leader after every change of a rollout.
