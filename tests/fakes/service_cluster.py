@@ -155,6 +155,7 @@ class ServiceCluster:
         self.store = cluster.store
         self.clock = FakeClock(NOW_NS)
         self.behind_s = 0.0
+        self.failover_skew_s = 300
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.dispatch = DispatchLoop(cluster.store, self.clock, self.sessions)
         self.board = CheckResultCache()
@@ -255,7 +256,7 @@ class ServiceCluster:
     async def settle_with_failovers(self, condition: Callable[[], bool]) -> None:
         """Like `settle`, with a new leader after every change of a rollout.
 
-        The wall clock of every other leader is five minutes behind.
+        The wall clock of every other leader is `failover_skew_s` behind.
         """
         last_progress = None
         async with asyncio.timeout(10):
@@ -265,7 +266,7 @@ class ServiceCluster:
                     for rollout in self.store.view().rollouts
                 ]
                 if progress != last_progress:
-                    last_progress, self.behind_s = progress, 300 - self.behind_s
+                    last_progress, self.behind_s = progress, self.failover_skew_s - self.behind_s
                     await self.depose()
                     self.lead()
                 await asyncio.sleep(0.001)

@@ -190,6 +190,7 @@ async def test_without_data_nothing_is_promoted(is_down: bool) -> None:
 
 async def test_missing_data_is_tolerated_until_the_step_ends() -> None:
     async with service_cluster() as cluster:
+        cluster.failover_skew_s = 0  # a leader that is ahead would end the step without data
         cluster.metrics_provider.values["errors"] = None
         service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: len(cluster.metrics_provider.queries) > 2)

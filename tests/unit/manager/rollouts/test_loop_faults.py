@@ -226,6 +226,22 @@ async def test_step_duration_holds_with_a_leader_whose_clock_is_behind() -> None
         assert 50 <= cluster.clock.now_s() - started_s <= 75
 
 
+async def test_leader_whose_clock_is_ahead_promotes_no_step_without_data() -> None:
+    async with service_cluster() as cluster:
+        cluster.failover_skew_s = 0
+        cluster.metrics_provider.values["errors"] = None
+        service_id = await start_rollout(cluster, **ANALYSED)
+        await wait_for_state(cluster, service_id, R.HOLDING)
+
+        await cluster.depose()
+        cluster.behind_s = -300
+        cluster.advance(0)
+        cluster.lead()
+        await wait_for_state(cluster, service_id, R.PAUSED)
+
+        assert images(cluster, service_id) == {"old": 4, "new": 1}
+
+
 async def test_concurrent_update_and_abort_converge_on_the_spec() -> None:
     """Whichever change wins, the running tasks end up matching the service's spec."""
     async with service_cluster() as cluster:

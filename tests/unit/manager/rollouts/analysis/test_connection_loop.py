@@ -31,6 +31,8 @@ async def test_new_tasks_that_refuse_connections_abort_the_rollout() -> None:
 @pytest.mark.parametrize("label", [{}, {"max_failed_connections": "1%"}])
 async def test_new_tasks_that_accept_connections_are_promoted(label: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster):
+        if label:
+            cluster.failover_skew_s = 0  # a leader that is ahead would end the step without data
         service_id = await start_rollout(cluster, **STEPS, **label)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
