@@ -49,7 +49,8 @@ _CLUSTER: Final = FindingSubject("cluster")
 _MIN_SLOW_ROUND_TRIP_S: Final = 0.1  # TCP's delayed acknowledgements alone can add 40 ms
 _MIN_ELECTIONS: Final = 3
 _ELECTION_WINDOW_S: Final = 300.0
-_STABLE_AFTER_S: Final = 30.0
+# Status must be clear 30 s after a fault, and a frozen leader steps down only once that has ended.
+_STABLE_AFTER_S: Final = 20.0
 _JOIN_TIME_NS: Final = 30 * SECOND_NS
 
 

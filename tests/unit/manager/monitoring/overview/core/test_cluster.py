@@ -29,7 +29,7 @@ RAISE = "skep cluster update --election-tick 50"
         ),
         (ManagerLink("m2", step_down_ages_s=[200, 90, 5]), 10, [("frequent-elections", RAISE)]),
         (ManagerLink("m2", step_down_ages_s=[400, 90, 5]), 10, []),
-        (ManagerLink("m2", step_down_ages_s=[200, 90, 31]), 10, []),
+        (ManagerLink("m2", step_down_ages_s=[200, 90, 21]), 10, []),
     ],
 )
 async def test_finding_lasts_until_the_link_heals_or_the_time_out_fits(
