@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
+import traceback
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from pathlib import Path
@@ -18,6 +19,7 @@ from pathlib import Path
 from engine.networks.adapters.dns_server import DnsServers
 from engine.networks.core.dns import AnswerCache, DnsDirectory, Forward
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
+from skep.process.clock import Clock, SystemClock
 from skep.process.tasks import cancel
 
 _DRAIN_TIMEOUT_S = 5.0
@@ -72,11 +74,17 @@ async def _start_resolver(
 
 
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
-    watch = await asyncio.to_thread(_import_gateway_watch)
-    await watch(directory, namespace)
+    try:
+        watch = await asyncio.to_thread(_load_gateway_watch)
+        await watch(directory, namespace, SystemClock())
+    except Exception:  # keep serving DNS; the next daemon copies this output to its own log
+        traceback.print_exc()
 
 
-def _import_gateway_watch() -> Callable[[Path, Path], Awaitable[None]]:
-    from engine.standby import gateway  # noqa: PLC0415  (structlog would double the start time)
+def _load_gateway_watch() -> Callable[[Path, Path, Clock], Awaitable[None]]:
+    """Import the gateway's code. With structlog, it takes as long as the rest of the start."""
+    from engine.gateway.haproxy import dead_connections  # noqa: PLC0415
+    from skep.process.logs import configure_logging  # noqa: PLC0415
 
-    return gateway.watch
+    configure_logging("error", "text")
+    return dead_connections.watch_without_daemon
