@@ -3,7 +3,7 @@
 It answers DNS queries from the daemon's last snapshot, and forwards queries for external names
 upstream. It also aborts the HTTP gateway's connections to unresponsive nodes.
 
-A query is usually waiting when the server starts, so it imports no more than DNS needs.
+A query is usually waiting when the server starts, and structlog would nearly double the wait.
 """
 
 from __future__ import annotations
@@ -12,14 +12,15 @@ import asyncio
 import socket
 import sys
 import traceback
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
 
+from engine.gateway.haproxy.dead_connections import watch_without_daemon
 from engine.networks.adapters.dns_server import DnsServers
 from engine.networks.core.dns import AnswerCache, DnsDirectory, Forward
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
-from skep.process.clock import Clock, SystemClock
+from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
 
 _DRAIN_TIMEOUT_S = 5.0
@@ -75,16 +76,6 @@ async def _start_resolver(
 
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
     try:
-        watch = await asyncio.to_thread(_load_gateway_watch)
-        await watch(directory, namespace, SystemClock())
-    except Exception:  # keep serving DNS; the next daemon copies this output to its own log
-        traceback.print_exc()
-
-
-def _load_gateway_watch() -> Callable[[Path, Path, Clock], Awaitable[None]]:
-    """Import the gateway's code. With structlog, it takes as long as the rest of the start."""
-    from engine.gateway.haproxy import dead_connections  # noqa: PLC0415
-    from skep.process.logs import configure_logging  # noqa: PLC0415
-
-    configure_logging("error", "text")
-    return dead_connections.watch_without_daemon
+        await watch_without_daemon(directory, namespace, SystemClock())
+    except Exception:  # keep serving DNS; the next daemon copies the end of stderr to its own log
+        sys.stderr.write(f"{traceback.format_exc()}standby.gateway_not_watched\n")

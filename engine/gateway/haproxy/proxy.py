@@ -32,9 +32,9 @@ from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute, is_for_other_port
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
-from engine.gateway.haproxy.dead_connections import DeadConnectionReaper, abort_connections_to
 from engine.gateway.haproxy.launcher import HaProxyLauncher, wait_for_exit
 from engine.gateway.haproxy.probes import Prober
+from engine.gateway.haproxy.reaper import DeadConnectionReaper, abort_task_connections
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.traffic_reader import TrafficReader
 from engine.gateway.haproxy.watchdog import kill_when_hung
@@ -195,7 +195,7 @@ class HaProxy:
 
     async def abort_connections(self, addresses: Collection[str]) -> None:
         """Abort all connections to these tasks, with their requests and WebSockets."""
-        await abort_connections_to(self._namespace, addresses)
+        await abort_task_connections(self._namespace, addresses)
 
     async def detach(self) -> None:
         """Stop supervising the proxy, but leave it running."""
