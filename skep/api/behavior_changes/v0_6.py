@@ -214,7 +214,7 @@ RENAMED_SECRETS: Final = _gated(
     "a plan that gives a service a secret's replaced value under another name, as by a rename",
     "has a warning",
     "has a blocking hazard",
-    affects=no_object,
+    affects=services(predicates.has_secrets_or_configs),
 )
 LAST_TASKS_IN_ABORTS: Final = BehaviorChange(
     "the abort of a rollout whose canary has traffic, while no old task serves",
