@@ -62,7 +62,8 @@ def _list_machine_steps(
 ) -> Iterator[str]:
     record = machine.record
     if machine.is_member:
-        yield "leave the swarm, which deletes the node's keys, cluster state and tasks' logs"
+        state = ", cluster state" if target.node is not None and is_manager(target.node) else ""
+        yield f"leave the swarm, which deletes the node's keys{state} and tasks' logs"
     if rules := [f"{rule.port} in {rule.tool}" for rule in record.firewall_rules]:
         yield f"remove the firewall rules for {join_names(rules)}"
     if record.docker_group:

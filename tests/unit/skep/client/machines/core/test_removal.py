@@ -86,7 +86,7 @@ def test_stateful_service_moves_and_the_machine_ends_clean():
         "w1 (admin@w1)": [
             "move rows to m1, and stop db meanwhile",
             "drain it",
-            "leave the swarm, which deletes the node's keys, cluster state and tasks' logs",
+            "leave the swarm, which deletes the node's keys and tasks' logs",
             "remove admin from the group docker",
             "remove the package skep, and /etc/skep unless it has files of yours",
             "purge its dependencies, unless others need them: runc",
@@ -94,6 +94,12 @@ def test_stateful_service_moves_and_the_machine_ends_clean():
             "remove the node from the cluster",
         ]
     }
+
+
+def test_plan_says_that_a_manager_loses_its_cluster_state():
+    steps = plan([create_target("m2")]).steps["m2 (admin@m2)"]
+
+    assert "leave the swarm, which deletes the node's keys, cluster state and tasks' logs" in steps
 
 
 @pytest.mark.parametrize(
