@@ -8,12 +8,13 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
 from tests.support.forking.launcher import is_stub
+from tests.support.priority import reset_niceness, with_niceness
 
 _CHUNK = 1 << 16
 
@@ -24,6 +25,7 @@ class Host(Node):
 
     lan: Lan | None = None
     number: int = 0
+    _niceness: int = field(default=0, init=False)
 
     @property
     def network(self) -> Lan:
@@ -61,8 +63,18 @@ class Host(Node):
         return [
             "nsenter", f"--net={netns}",
             "unshare", "--uts", "sh", "-c", 'hostname "$1"; shift; exec "$@"', "-", self.hostname,
-            *self.daemon,
+            *(with_niceness(self._niceness, *self.daemon) if self._niceness else self.daemon),
         ]  # fmt: skip
+
+    def start_with_priority(self) -> None:
+        """Start the daemon ahead of other tests. Beside ten busy processes, it needs over 12 s."""
+        self._niceness = -15
+        try:
+            self.start()
+        finally:
+            self._niceness = 0
+        assert self.process is not None
+        reset_niceness(self.process.pid)
 
     def run(self, *command: str, check: bool = True) -> str:
         """Run a command in the host's network namespace; return its stdout."""

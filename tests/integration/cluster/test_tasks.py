@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -266,23 +264,6 @@ def test_tasks_of_a_down_node_are_rescheduled_and_stopped_when_it_returns(
     )
 
 
-# Where the kernel groups processes by session, a nice value counts only within the group.
-_RAISE_PRIORITY = 'echo -15 2>/dev/null >/proc/$$/autogroup; exec nice -n -15 "$@"'
-
-
-def start_ahead_of_other_tests(host: Host) -> None:
-    """Start a daemon with a high priority. Beside ten busy processes, it needs over 12 s."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Host, "daemon", ["sh", "-c", _RAISE_PRIORITY, "-", *host.daemon])
-        host.start()
-    process = Path(f"/proc/{host.process.pid}")
-    with suppress(FileNotFoundError):
-        (process / "autogroup").write_text("0")
-    for thread in (process / "task").iterdir():
-        with suppress(ProcessLookupError):
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), 0)
-
-
 def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None:
     """The node is only disconnected meanwhile, and its containers run on."""
     manager, worker = swarm[0], swarm[1]
@@ -295,7 +276,7 @@ def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None
     try:
         wait_for_node_state(manager, worker, "Disconnected")
     finally:
-        start_ahead_of_other_tests(worker)
+        worker.start_with_priority()
     wait_for_node_state(manager, worker, "Ready")
     after = {task["ID"] for task in tasks(manager, "web")}
     assert after == before, manager.log.read_text()[log_size:]

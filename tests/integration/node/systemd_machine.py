@@ -13,6 +13,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from tests.support.priority import with_niceness
 from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _ENTER = """
@@ -50,7 +51,7 @@ exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin \
     setpriv --bounding-set -sys_time,-sys_module,-sys_boot /sbin/init
 """
 # A real machine has its own CPU. Beside other tests, installing the package needs three shares.
-_WITH_MORE_CPU = ("sh", "-c", 'echo -5 2>/dev/null >/proc/self/autogroup; exec "$@"', "-")
+_NICENESS = -5
 
 
 def cgroup2_mount() -> Path:
@@ -112,7 +113,7 @@ class SystemdMachine:
         namespaces = ("-a", "-r", "-w") if is_inside else ("-n",)
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/root"}
         result = subprocess.run(
-            [*_WITH_MORE_CPU, "nsenter", "-t", str(self._init_pid()), *namespaces, *command],
+            with_niceness(_NICENESS, "nsenter", "-t", str(self._init_pid()), *namespaces, *command),
             capture_output=True, text=True, check=False, timeout=120 * TIMEOUT_SCALE,
             env=environment if is_inside else None, start_new_session=True,
         )  # fmt: skip
