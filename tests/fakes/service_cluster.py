@@ -53,10 +53,9 @@ from skep.process.times import to_api_time
 from tests.fakes.clock import FakeClock
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
+from tests.support.waiting import run_ready_tasks
 
 S = TaskState
-# A write takes about twenty iterations of the event loop, and a wait for a turn twelve more.
-_QUIET_ITERATIONS = 60
 
 
 class SimulatedAgent:
@@ -250,8 +249,7 @@ class ServiceCluster:
         """
         while view is not self.store.view():
             view = self.store.view()
-            for _ in range(_QUIET_ITERATIONS):
-                await asyncio.sleep(0)
+            await run_ready_tasks()
 
     async def settle_with_failovers(self, condition: Callable[[], bool]) -> None:
         """Like `settle`, with a new leader after every change of a rollout.

@@ -226,12 +226,13 @@ async def test_step_duration_holds_with_a_leader_whose_clock_is_behind() -> None
         assert 50 <= cluster.clock.now_s() - started_s <= 75
 
 
+@pytest.mark.parametrize("leaders", ["one leader"], indirect=True)  # a failover resets the skew
 async def test_leader_whose_clock_is_ahead_promotes_no_step_without_data() -> None:
     async with service_cluster() as cluster:
-        cluster.failover_skew_s = 0
         cluster.metrics_provider.values["errors"] = None
         service_id = await start_rollout(cluster, **ANALYSED)
         await wait_for_state(cluster, service_id, R.HOLDING)
+        started_s = cluster.clock.now_s()
 
         await cluster.depose()
         cluster.behind_s = -300
@@ -239,6 +240,7 @@ async def test_leader_whose_clock_is_ahead_promotes_no_step_without_data() -> No
         cluster.lead()
         await wait_for_state(cluster, service_id, R.PAUSED)
 
+        assert cluster.clock.now_s() - started_s < 10  # the step's duration
         assert images(cluster, service_id) == {"old": 4, "new": 1}
 
 
