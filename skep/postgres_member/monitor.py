@@ -19,7 +19,7 @@ from skep.postgres_member.core.config import RUN_DIR, STATE_DIR, MemberConfig
 from skep.postgres_member.core.fence import LogEnd
 from skep.postgres_member.core.formation import MemberReport
 from skep.postgres_member.core.limits import select_limits
-from skep.postgres_member.core.progress import ReplayProgress
+from skep.postgres_member.core.progress import ReplayProgress, parse_process_titles
 from skep.postgres_member.credentials import derive_password, derive_verifier
 from skep.postgres_member.files import log, read_file, write_file
 from skep.postgres_member.restarts import LimitRestart
@@ -153,12 +153,16 @@ class MemberMonitor:
         if status.get("pending_restart") and status.get("xlog", {}).get("paused"):
             call_patroni("/restart", {"role": "replica"}, 60)  # the primary has raised a limit
         primary = next((peer for peer in self._peers if peer.is_primary), None)
-        is_following = status.get("replication_state") == "streaming"
+        titles = "\n".join(_list_commands())
+        is_following = (
+            status.get("replication_state") == "streaming"
+            or parse_process_titles(titles).received > 0
+        )
         # A standby that cannot follow also streams, for a moment in each attempt.
         is_current = own.is_primary or (own.is_synced and not self.measure_lag_bytes())
         if not primary or is_current or not own.is_disk_writable:
             self._progress, self._progressed_s = ReplayProgress(), now_s
-        elif self._is_progressing(own):
+        elif self._is_progressing(own, titles):
             self._progressed_s = now_s
         elif not is_following:
             self._clone_if_stalled(
@@ -179,14 +183,12 @@ class MemberMonitor:
             log(f"this standby cannot follow member {primary.slot}, and clones it again")
             call_patroni("/reinitialize", {"force": True}, 30)
 
-    def _is_progressing(self, own: MemberReport) -> bool:
-        commands = "\n".join(_list_commands())
-        segments = re.findall(r"startup (?:recovering|waiting for) ([0-9A-F]{24})", commands)
-        if re.search(r"postgres --single|postgres_member (clone|rewind)", commands):
+    def _is_progressing(self, own: MemberReport, titles: str) -> bool:
+        if re.search(r"postgres --single|postgres_member (clone|rewind)", titles):
             self._progress = ReplayProgress()
             return True
         received = self._status.get("xlog", {}).get("received_location") or 0
-        sample = ReplayProgress(received, own.position, max(segments, default=""))
+        sample = ReplayProgress(received, own.position).advance(parse_process_titles(titles))
         former, self._progress = self._progress, self._progress.advance(sample)
         return self._progress != former
 

@@ -6,11 +6,12 @@ import subprocess
 import time
 from contextlib import ExitStack
 from itertools import count
-from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.cpu_priority import weigh_containers
 from tests.integration.failover.faults import FAILOVER_FAULTS, FAULTS, MIXABLE_FAULTS
+from tests.integration.failover.group import prepare_group
 from tests.integration.failover.ledger import run_ledger
 from tests.integration.failover.rounds import OPERATIONS, run_mixed_round, run_round
 from tests.manual.conftest import needs_hosts
@@ -19,6 +20,23 @@ FAILOVERS = int(os.environ.get("SKEP_CHAOS_FAILOVERS") or 0)
 SEED = int(os.environ.get("SKEP_TEST_SEED", "1"))
 LOAD = int(os.environ.get("SKEP_CHAOS_LOAD") or 0)
 _LOAD_S = 300
+_BEYOND_STALLED_START_S = 200
+_TAKE_ALL_CONNECTIONS = """
+import sys, time
+sys.path.insert(0, "/opt/skep-member/lib")
+import psycopg2
+connections = [psycopg2.connect(user="postgres", host="/var/run/postgresql")]
+connections[0].autocommit = True
+while True:
+    try:
+        connections.append(psycopg2.connect(connections[0].dsn))
+    except psycopg2.OperationalError:
+        connections[0].cursor().execute(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+            " WHERE usename = 'skep_replication' AND backend_type = 'client backend'"
+        )
+        time.sleep(0.05)
+"""
 
 pytestmark = [needs_hosts, pytest.mark.soak, pytest.mark.timeout(0)]
 
@@ -54,20 +72,11 @@ def test_no_acknowledged_row_is_lost_in_many_failovers():
         ledger.check_members_equal()
 
 
-def give_each_machine_a_cpu_share(machines):
-    """Weigh the machines' common cgroup as much as their separate ones would weigh together."""
-    parent = f"skep-{machines[0].name}"
-    weight = Path("/sys/fs/cgroup", parent, "cpu.weight")
-    if not weight.exists():
-        weight = Path("/sys/fs/cgroup/cpu", parent, "cpu.shares")
-    weight.write_text(str(int(weight.read_text()) * len(machines)))
-
-
 @pytest.mark.skipif(not LOAD, reason="make test-chaos")
 def test_high_load_causes_no_failover():
     with run_ledger() as ledger:
         ledger.settle()
-        give_each_machine_a_cpu_share(ledger.group.machines)
+        weigh_containers(ledger.group.machines, 1)  # as on separate machines
         timeline, start_s = ledger.wait_for_writes().timeline, time.monotonic()
         with ExitStack() as stack:
             for _ in range(LOAD):
@@ -81,3 +90,19 @@ def test_high_load_causes_no_failover():
             ledger.wait_for_writes()
         ledger.settle()
         assert {ack.timeline for ack in ledger.list_acks(start_s)} == {timeline}
+
+
+@pytest.mark.skipif(not LOAD, reason="make test-chaos")
+def test_streaming_standby_that_answers_no_query_is_not_cloned_again():
+    with prepare_group() as group:
+        group.service["command"] += ["-c", "max_connections=25"]
+        group.deploy()
+        standby = group.wait_until_whole()[1]
+        command = ("/usr/bin/python3", "-c", _TAKE_ALL_CONNECTIONS)
+
+        group.homes[standby].docker("exec", "--detach", group.find_container(standby), *command)
+        time.sleep(_BEYOND_STALLED_START_S)
+
+        log = group.read_log(standby)
+        assert "too many clients" in log
+        assert "clones it again" not in log

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
+
+_RECEIVED = re.compile(r"walreceiver streaming ([0-9A-F]+)/([0-9A-F]+)")
+_SEGMENT = re.compile(r"startup (?:recovering|waiting for) ([0-9A-F]{24})")
 
 
 class ReplayProgress(NamedTuple):
@@ -19,3 +23,11 @@ class ReplayProgress(NamedTuple):
             max(self.replayed, sample.replayed),
             max(self.segment, sample.segment),
         )
+
+
+def parse_process_titles(titles: str) -> ReplayProgress:
+    """Return the progress that PostgreSQL's processes show, also while queries fail or time out."""
+    positions = (int(high, 16) << 32 | int(low, 16) for high, low in _RECEIVED.findall(titles))
+    return ReplayProgress(
+        received=max(positions, default=0), segment=max(_SEGMENT.findall(titles), default="")
+    )

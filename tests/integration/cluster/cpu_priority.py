@@ -1,4 +1,4 @@
-"""Give a cluster's containers CPU priority over everything else on the machine."""
+"""Give a cluster's containers more of the machine's CPU time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from pathlib import Path
 from tests.integration.cluster.hosts import Cluster
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
-_MAX_WEIGHTS = {"cpu.shares": "262144", "cpu.weight": "10000"}  # cgroup v1, v2
+_PROCESS_WEIGHTS = {"cpu.shares": 1024, "cpu.weight": 100}  # cgroup v1, v2
+_MAX_WEIGHTS = {"cpu.shares": 262_144, "cpu.weight": 10_000}
 
 
 def prioritize_containers(hosts: Cluster) -> None:
@@ -17,13 +18,19 @@ def prioritize_containers(hosts: Cluster) -> None:
     accept too slowly, the listen backlog (nine connections in busybox) overflows, and the kernel
     drops new connections. A test would mistake that for packet loss.
     """
-    cgroup = f"skep-{hosts[0].name}"
-    directories = [_CGROUP_ROOT / "cpu" / cgroup, _CGROUP_ROOT / cgroup]
-    files = [
-        (directory / name, weight)
-        for directory in directories
-        for name, weight in _MAX_WEIGHTS.items()
-    ]
-    for file, weight in files:
-        if file.exists():
-            file.write_text(weight)
+    _write_weight(hosts, _MAX_WEIGHTS)
+
+
+def weigh_containers(hosts: Cluster, processes_per_host: int) -> None:
+    """Let each host's containers together weigh as much as this many other processes."""
+    processes = processes_per_host * len(hosts)
+    _write_weight(hosts, {name: processes * weight for name, weight in _PROCESS_WEIGHTS.items()})
+
+
+def _write_weight(hosts: Cluster, weights: dict[str, int]) -> None:
+    root = _CGROUP_ROOT / "cpu" if (_CGROUP_ROOT / "cpu").is_dir() else _CGROUP_ROOT
+    cgroup = root / f"skep-{hosts[0].name}"
+    cgroup.mkdir(exist_ok=True)  # the hosts may not have run a container yet
+    for name, weight in weights.items():
+        if (cgroup / name).exists():
+            (cgroup / name).write_text(str(weight))
