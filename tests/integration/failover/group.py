@@ -10,6 +10,7 @@ import yaml
 from skep.api.errors import SkepError
 from tests.integration.application.deployment import Deployment
 from tests.integration.application.machines import Machine, run_machines
+from tests.integration.cluster.cpu_priority import weigh_containers
 from tests.integration.cluster.lan import run
 from tests.integration.failover.images import save_member_bases
 from tests.manual.pages import ROOT
@@ -101,13 +102,15 @@ class PostgresGroup:
         return result.stdout + result.stderr
 
     def format_logs(self):
-        """Return the end of each member's log, for the report of a failure."""
+        """Return each member's repairs and the end of its log, for the report of a failure."""
         parts = []
         for machine in self.machines:
             with suppress(AssertionError, subprocess.TimeoutExpired):
                 flags = ("--last=2", f"--filter=name={SERVICE}", "--format={{.Names}}")
                 for name in machine.docker("ps", *flags, timeout_s=10).stdout.split():
-                    parts += [f"--- {name}", machine.docker("logs", "--tail=150", name).stderr]
+                    lines = machine.docker("logs", name).stderr.splitlines()
+                    earlier = [line for line in lines[:-150] if line.startswith("skep-member:")]
+                    parts += [f"--- {name}", *earlier, *lines[-150:]]
         return "\n".join(parts)
 
 
@@ -126,6 +129,8 @@ def prepare_group(machine_class=Machine, archive=None):
         tempfile.TemporaryDirectory(prefix="laptop-") as folder,
         run_machines(Path(folder), machine_class) as machines,
     ):
+        # Otherwise all members share one process's CPU time, and starve beside other tests.
+        weigh_containers(machines, 3)  # etcd, Patroni and PostgreSQL
         machines[0].docker("load", stdin=archive, timeout_s=TIMEOUT_S)
         group = PostgresGroup(Path(folder), machines)
         try:
