@@ -204,6 +204,7 @@ class MemberSupervisor:
             self._data.restore_signal()
             etcd.write_key("config", make_group_config(settings))
         write_access_files(settings)
+        _remove_socket_locks(settings)
         password, address = self._monitor.password, _find_own_address(self._config)
         write_file(path, json.dumps(make_patroni_config(self._config, settings, password, address)))
         self._monitor.set_running(is_running=True)
@@ -240,6 +241,13 @@ class MemberSupervisor:
         if message != self._last_message:
             log(message)
         self._last_message = message
+
+
+def _remove_socket_locks(settings: Mapping[str, str]) -> None:
+    """Remove the locks of a killed server. PostgreSQL does not start while their pid is in use."""
+    for folder in (RUN_DIR, *settings["unix_socket_directories"].split(",")):
+        if path := folder.strip(' "'):
+            Path(path, f".s.PGSQL.{settings['port']}.lock").unlink(missing_ok=True)
 
 
 def _find_own_address(config: MemberConfig) -> str:

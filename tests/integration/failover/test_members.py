@@ -133,6 +133,23 @@ def test_standby_that_lost_its_slot_clones_again(group):
     assert "clones it again" in group.read_log(standby)
 
 
+def test_server_starts_although_another_process_has_the_pid_in_its_old_socket_lock(group):
+    standby = group.wait_until_whole()[1]
+    patroni = list_pids(group.homes[standby], b"-m\0patroni")
+    leave_lock = "sleep 900 >/dev/null 2>&1 & echo $! >/var/run/postgresql/.s.PGSQL.5432.lock"
+
+    with freeze(patroni):
+        group.exec(standby, "sh", "-c", "kill -QUIT $(head -n 1 $PGDATA/postmaster.pid)")
+        wait_until(lambda: not (group.find_volume(standby) / "postmaster.pid").exists(), "the stop")
+        # PostgreSQL ignores the process of another user.
+        container = group.find_container(standby)
+        group.homes[standby].docker("exec", "--user=postgres", container, "sh", "-c", leave_lock)
+        kill_all(patroni)
+
+    add_note(group, "after the stale lock")
+    wait_for_note(group, "after the stale lock")
+
+
 def test_former_primary_that_cannot_rewind_keeps_a_copy_and_clones_again(group):
     former, *others = group.wait_until_whole()
     machine = group.homes[former]
