@@ -3,7 +3,7 @@
 It answers DNS queries from the daemon's last snapshot, and forwards queries for external names
 upstream. It also aborts the HTTP gateway's connections to unresponsive nodes.
 
-A query is usually waiting when the server starts, and structlog would nearly double the wait.
+It does not import structlog, because a query is usually waiting when it starts.
 """
 
 from __future__ import annotations

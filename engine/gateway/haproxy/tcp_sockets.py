@@ -15,9 +15,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from engine.gateway.core.haproxy.dead_peers import (
-    TcpConnection,
-)
+from engine.gateway.core.haproxy.dead_peers import TcpConnection
 from engine.networks.adapters.netlink_attributes import parse_attributes
 from engine.networks.adapters.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.networks.adapters.netns import enter_network
