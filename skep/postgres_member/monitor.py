@@ -19,7 +19,7 @@ from skep.postgres_member.core.config import RUN_DIR, STATE_DIR, MemberConfig
 from skep.postgres_member.core.fence import LogEnd
 from skep.postgres_member.core.formation import MemberReport
 from skep.postgres_member.core.limits import select_limits
-from skep.postgres_member.core.progress import ReplayProgress, parse_process_titles
+from skep.postgres_member.core.progress import ReplayProgress, is_known_not_to_stream
 from skep.postgres_member.credentials import derive_password, derive_verifier
 from skep.postgres_member.files import log, read_file, write_file
 from skep.postgres_member.restarts import LimitRestart
@@ -44,7 +44,8 @@ class MemberMonitor:
         self._peers: Sequence[MemberReport] = ()
         self._progress = ReplayProgress()
         self._restart = LimitRestart(config)
-        self._answered_s = self._written_s = self._progressed_s = time.monotonic()
+        self._stalled_s = 0.0
+        self._answered_s = self._written_s = self._checked_s = time.monotonic()
 
     def start(self) -> None:
         """Start a thread for each loop, so that a hung disk or peer delays no other."""
@@ -53,14 +54,13 @@ class MemberMonitor:
 
     def set_running(self, *, is_running: bool) -> None:
         """Record that Patroni starts or has ended."""
-        self._status = {}
-        self._answered_s = self._progressed_s = time.monotonic()
+        self._status, self._stalled_s = {}, 0.0
+        self._answered_s = self._checked_s = time.monotonic()
         self.volumes = replace(self.volumes, is_running=is_running)
 
     def report(self) -> MemberReport:
         """Return the state of the volumes, with the role of the last poll."""
-        now_s = time.monotonic()
-        status = self._status if now_s - self._answered_s < _STATUS_LIFETIME_S else {}
+        now_s, status = time.monotonic(), self._read_status()
         wal = status.get("xlog", {})
         position = wal.get("location") or wal.get("replayed_location") or 0
         is_voter = status.get("quorum_standby") and status.get("replication_state") == "streaming"
@@ -100,6 +100,9 @@ class MemberMonitor:
         if own.is_primary and not own.is_disk_writable and len(successors) == 2:
             return "the disk takes no writes, so another member must be the primary"
         return ""
+
+    def _read_status(self) -> dict[str, Any]:
+        return self._status if time.monotonic() - self._answered_s < _STATUS_LIFETIME_S else {}
 
     def _read_primary_position(self) -> int | None:
         return next((peer.position for peer in self._peers if peer.is_primary), None)
@@ -149,46 +152,43 @@ class MemberMonitor:
 
     def _repair_standby(self, own: MemberReport) -> None:
         """Clone again if the primary is within reach, but the standby cannot follow it."""
-        status, now_s = self._status, time.monotonic()
+        status, now_s = self._read_status(), time.monotonic()
+        elapsed_s, self._checked_s = now_s - self._checked_s, now_s
         if status.get("pending_restart") and status.get("xlog", {}).get("paused"):
             call_patroni("/restart", {"role": "replica"}, 60)  # the primary has raised a limit
         primary = next((peer for peer in self._peers if peer.is_primary), None)
-        titles = "\n".join(_list_commands())
-        is_following = (
-            status.get("replication_state") == "streaming"
-            or parse_process_titles(titles).received > 0
-        )
         # A standby that cannot follow also streams, for a moment in each attempt.
         is_current = own.is_primary or (own.is_synced and not self.measure_lag_bytes())
         if not primary or is_current or not own.is_disk_writable:
-            self._progress, self._progressed_s = ReplayProgress(), now_s
-        elif self._is_progressing(own, titles):
-            self._progressed_s = now_s
-        elif not is_following:
-            self._clone_if_stalled(
-                primary, _STALLED_STANDBY_S if own.position else _STALLED_START_S
-            )
+            self._progress, self._stalled_s = ReplayProgress(), 0.0
+        elif self._is_progressing(own):
+            self._stalled_s = 0.0
+        elif is_known_not_to_stream(status):
+            timeout_s = _STALLED_STANDBY_S if own.position else _STALLED_START_S
+            self._count_stall(primary, elapsed_s, timeout_s)
 
-    def _clone_if_stalled(self, primary: MemberReport, timeout_s: float) -> None:
-        # If the login fails, a clone would too, and the time starts again.
-        since_s, self._progressed_s = self._progressed_s, time.monotonic()
+    def _count_stall(self, primary: MemberReport, elapsed_s: float, timeout_s: float) -> None:
+        # If the login fails, a clone would too, and the count starts again.
+        stalled_s, self._stalled_s = self._stalled_s + elapsed_s, 0.0
         host = self.config.format_host(primary.slot)
         with sql.connect(
             self.settings["port"], host, password=self.password, replication="database"
         ):
             pass
-        if self._progressed_s - since_s < timeout_s:
-            self._progressed_s = since_s
+        if stalled_s < timeout_s:
+            self._stalled_s = stalled_s
         else:
             log(f"this standby cannot follow member {primary.slot}, and clones it again")
             call_patroni("/reinitialize", {"force": True}, 30)
 
-    def _is_progressing(self, own: MemberReport, titles: str) -> bool:
-        if re.search(r"postgres --single|postgres_member (clone|rewind)", titles):
+    def _is_progressing(self, own: MemberReport) -> bool:
+        commands = "\n".join(_list_commands())
+        segments = re.findall(r"startup (?:recovering|waiting for) ([0-9A-F]{24})", commands)
+        if re.search(r"postgres --single|postgres_member (clone|rewind)", commands):
             self._progress = ReplayProgress()
             return True
         received = self._status.get("xlog", {}).get("received_location") or 0
-        sample = ReplayProgress(received, own.position).advance(parse_process_titles(titles))
+        sample = ReplayProgress(received, own.position, max(segments, default=""))
         former, self._progress = self._progress, self._progress.advance(sample)
         return self._progress != former
 

@@ -23,6 +23,7 @@ from skep.postgres_member.core.config import (
     RUN_DIR,
     STATE_DIR,
     MemberConfig,
+    format_socket_directories,
     make_group_config,
     make_patroni_config,
 )
@@ -245,7 +246,7 @@ class MemberSupervisor:
 
 def _remove_socket_locks(settings: Mapping[str, str]) -> None:
     """Remove the locks of a killed server. PostgreSQL does not start while their pid is in use."""
-    for folder in (RUN_DIR, *settings["unix_socket_directories"].split(",")):
+    for folder in format_socket_directories(settings).split(","):
         if path := folder.strip(' "'):
             Path(path, f".s.PGSQL.{settings['port']}.lock").unlink(missing_ok=True)
 

@@ -108,12 +108,17 @@ def make_group_config(settings: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
+def format_socket_directories(settings: Mapping[str, str]) -> str:
+    """Return the server's `unix_socket_directories`: the member's own, and then the user's."""
+    return ",".join(filter(None, (RUN_DIR, settings["unix_socket_directories"])))
+
+
 def make_patroni_config(
     config: MemberConfig, settings: Mapping[str, str], password: str, address: str
 ) -> dict[str, Any]:
     """Return Patroni's file. It has no `bootstrap`, so Patroni never creates an empty database."""
     host, login = config.format_host(config.slot), {"username": ROLE, "password": password}
-    sockets = ",".join(filter(None, (RUN_DIR, settings["unix_socket_directories"])))
+    sockets = format_socket_directories(settings)
     # A reload of an edited postgresql.conf must not change these.
     checked = {name: settings[name] for name in ("fsync", "full_page_writes", "synchronous_commit")}
     return {

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
+from collections.abc import Mapping
 from typing import NamedTuple
-
-_RECEIVED = re.compile(r"walreceiver streaming ([0-9A-F]+)/([0-9A-F]+)")
-_SEGMENT = re.compile(r"startup (?:recovering|waiting for) ([0-9A-F]{24})")
 
 
 class ReplayProgress(NamedTuple):
@@ -25,9 +22,10 @@ class ReplayProgress(NamedTuple):
         )
 
 
-def parse_process_titles(titles: str) -> ReplayProgress:
-    """Return the progress that PostgreSQL's processes show, also while queries fail or time out."""
-    positions = (int(high, 16) << 32 | int(low, 16) for high, low in _RECEIVED.findall(titles))
-    return ReplayProgress(
-        received=max(positions, default=0), segment=max(_SEGMENT.findall(titles), default="")
-    )
+def is_known_not_to_stream(status: Mapping[str, object]) -> bool:
+    """Return whether Patroni's status shows a server that is down or does not stream.
+
+    The state is "unknown" if a running server answers no query. It may be only busy.
+    """
+    is_known = status.get("state", "unknown") != "unknown"
+    return is_known and status.get("replication_state") != "streaming"

@@ -1,22 +1,17 @@
-"""A standby's progress, as PostgreSQL's process titles show it."""
+"""Which of Patroni's answers count against a standby."""
 
-from skep.postgres_member.core.progress import ReplayProgress, parse_process_titles
+import pytest
 
-SEGMENT = "0000000B0000000100000006"
-
-
-def test_titles_show_the_received_position_and_the_replayed_segment():
-    titles = f"""postgres: skep-member: checkpointer
-postgres: skep-member: startup recovering {SEGMENT}
-postgres: skep-member: walreceiver streaming 1/63CDF88
-"""
-
-    assert parse_process_titles(titles) == ReplayProgress(0x1_063C_DF88, 0, SEGMENT)
+from skep.postgres_member.core.progress import is_known_not_to_stream
 
 
-def test_receiver_that_still_connects_and_senders_show_no_progress():
-    titles = """postgres: skep-member: walreceiver
-postgres: skep-member: walsender skep_replication 10.0.1.8(41234) streaming 0/63CDF88
-"""
+@pytest.mark.parametrize("state", ["running", "starting", "start failed", "crashed"])
+def test_server_that_is_down_or_has_no_stream_is_known_not_to_stream(state):
+    assert is_known_not_to_stream({"state": state})
 
-    assert parse_process_titles(titles) == ReplayProgress()
+
+@pytest.mark.parametrize(
+    "status", [{}, {"state": "unknown"}, {"state": "running", "replication_state": "streaming"}]
+)
+def test_stream_or_missing_answer_does_not_count_against_a_standby(status):
+    assert not is_known_not_to_stream(status)
