@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 
-from tests.integration.cluster.cpu_priority import weigh_containers
+from tests.integration.cluster.cpu_weight import weigh_containers
 from tests.integration.failover.faults import FAILOVER_FAULTS, FAULTS, MIXABLE_FAULTS
 from tests.integration.failover.group import prepare_group
 from tests.integration.failover.ledger import run_ledger

@@ -14,7 +14,7 @@ from typing import Any
 from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
 from tests.support.forking.launcher import is_stub
-from tests.support.priority import reset_niceness, with_niceness
+from tests.support.niceness import reset_niceness, with_niceness
 
 _CHUNK = 1 << 16
 

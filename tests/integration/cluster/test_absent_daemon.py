@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.integration.cluster.cpu_priority import prioritize_containers
+from tests.integration.cluster.cpu_weight import prioritize_containers
 from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster

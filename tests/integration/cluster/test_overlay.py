@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from skep.api.addresses import first_address
-from tests.integration.cluster.cpu_priority import prioritize_containers
+from tests.integration.cluster.cpu_weight import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.gateway import host_netns

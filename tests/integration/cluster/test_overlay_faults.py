@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.integration.cluster.cpu_priority import prioritize_containers
+from tests.integration.cluster.cpu_weight import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.gateway import host_netns

@@ -10,7 +10,7 @@ import yaml
 from skep.api.errors import SkepError
 from tests.integration.application.deployment import Deployment
 from tests.integration.application.machines import Machine, run_machines
-from tests.integration.cluster.cpu_priority import weigh_containers
+from tests.integration.cluster.cpu_weight import weigh_containers
 from tests.integration.cluster.lan import run
 from tests.integration.failover.images import save_member_bases
 from tests.manual.pages import ROOT

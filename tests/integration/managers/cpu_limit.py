@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
-_ROOT = Path("/sys/fs/cgroup")
+from tests.integration.cluster.cpu_weight import CPU_CGROUP_ROOT
+
 _PERIOD_US = 100_000
 
 
@@ -18,8 +18,8 @@ def limit_cpu(pid: int, cores: float) -> Iterator[None]:
     It also gets the highest weight, so that other tests do not take from that time. If its threads
     waited for a processor, they would need several periods to pass the interpreter on.
     """
-    is_v2 = (_ROOT / "cgroup.controllers").exists()
-    parent = _ROOT if is_v2 else _ROOT / "cpu"
+    parent = CPU_CGROUP_ROOT
+    is_v2 = (parent / "cgroup.controllers").exists()
     cgroup = parent / f"skep-limit-{os.getpid()}-{pid}"
     quota_us = round(cores * _PERIOD_US)
     cgroup.mkdir()

@@ -13,7 +13,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from tests.support.priority import with_niceness
+from tests.support.niceness import with_niceness
 from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _ENTER = """

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from tests.integration.cluster.hosts import Cluster
 
-_CGROUP_ROOT = Path("/sys/fs/cgroup")
+_V1_ROOT = Path("/sys/fs/cgroup/cpu")
+CPU_CGROUP_ROOT = _V1_ROOT if _V1_ROOT.is_dir() else _V1_ROOT.parent
 _PROCESS_WEIGHTS = {"cpu.shares": 1024, "cpu.weight": 100}  # cgroup v1, v2
 _MAX_WEIGHTS = {"cpu.shares": 262_144, "cpu.weight": 10_000}
 
@@ -28,8 +29,7 @@ def weigh_containers(hosts: Cluster, processes_per_host: int) -> None:
 
 
 def _write_weight(hosts: Cluster, weights: dict[str, int]) -> None:
-    root = _CGROUP_ROOT / "cpu" if (_CGROUP_ROOT / "cpu").is_dir() else _CGROUP_ROOT
-    cgroup = root / f"skep-{hosts[0].name}"
+    cgroup = CPU_CGROUP_ROOT / f"skep-{hosts[0].name}"
     cgroup.mkdir(exist_ok=True)  # the hosts may not have run a container yet
     for name, weight in weights.items():
         if (cgroup / name).exists():
