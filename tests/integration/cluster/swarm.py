@@ -11,6 +11,7 @@ from typing import Any
 from skep.api.errors import SkepError
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
+from tests.support.forking.launcher import LAUNCHER
 from tests.support.waiting import wait_until
 
 # Long enough for an election among managers that share two CPUs.
@@ -29,6 +30,8 @@ def join_token(manager: Host, role: str) -> str:
 
 def join(host: Host, via: Host, role: str, *flags: str) -> str:
     """Join a host to the swarm in a role; return the CLI's output."""
+    # On a busy machine, a fork server's first import of the manager can exceed a join's 20 s.
+    LAUNCHER.preload_managers()
     address = f"{via.address}:2377"
     return host.docker("swarm", "join", "--token", join_token(via, role), *flags, address).stdout
 

@@ -14,11 +14,12 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import is_alive, read_cmdline
 from tests.integration.cluster.swarm import init_swarm
-from tests.support.forking.launcher import LAUNCHER, ForkedProcess
+from tests.support.forking.inherit import parse_signals
+from tests.support.forking.launcher import LAUNCHER, ForkedProcess, Launcher
 from tests.support.forking.server import MODULES
 from tests.support.waiting import wait_until
 
-_STATUS = ("Umask", "Uid", "Gid", "Groups", "Cap", "SigBlk", "SigIgn", "NoNewPrivs")
+_STATUS = ("Umask", "Uid", "Gid", "Groups", "Cap", "SigBlk", "NoNewPrivs")
 _LIST_GENERATORS = """
 import gc, random, sys
 from tests.support.forking.server import import_program
@@ -36,13 +37,26 @@ def host(monkeypatch):
         yield host
 
 
+def read_settled_status(proc: Path) -> list[str]:
+    """Skip the moments in which a process blocks all signals to start a thread or a child."""
+    samples = []
+
+    def is_settled() -> bool:
+        samples.append((proc / "status").read_text())
+        return "SigBlk:\tffff" not in samples[-1]
+
+    wait_until(is_settled, "the usual signal mask")
+    return samples[-1].splitlines()
+
+
 def describe(pid: int) -> dict[str, object]:
     proc = Path("/proc", str(pid))
     variables = (proc / "environ").read_text().split("\0")
+    status = read_settled_status(proc)
     return {
-        "status": [
-            line for line in (proc / "status").read_text().splitlines() if line.startswith(_STATUS)
-        ],
+        "status": [line for line in status if line.startswith(_STATUS)],
+        # Without glibc's two internal signals: only posix_spawn can set them to be ignored.
+        "ignored": [parse_signals(line.split()[1]) for line in status if line.startswith("SigIgn")],
         "files": [(proc / name).read_text() for name in ("cgroup", "limits", "comm")],
         "links": [(proc / name).readlink() for name in ("ns/net", "ns/mnt", "cwd", "exe", "fd/2")],
         "hostname": subprocess.check_output(["nsenter", "-u", "-t", str(pid), "hostname"]),
@@ -109,6 +123,26 @@ def test_unusual_wrapper_gets_a_real_start(monkeypatch, wrapper, expected):
     with process.stdout:
         assert process.stdout.read().lower().startswith(b"skep")
     assert (process.wait(), type(process)) == (0, expected)
+
+
+def test_preload_imports_the_manager_before_its_first_start():
+    launcher = Launcher()
+    launcher.is_enabled = True
+    command = [sys.executable, "-m", "agent", "--version"]
+    try:
+        launcher.start(
+            command, may_fork=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
+        ).wait()
+        (servers,) = launcher._servers.values()
+        maps = Path(f"/proc/{servers.processes[-1].pid}/maps")
+        assert "pydantic_core" not in maps.read_text()
+
+        launcher.preload_managers()
+
+        assert "pydantic_core" in maps.read_text()
+        assert (servers.directory / "log").read_text() == ""
+    finally:
+        launcher.close()
 
 
 @pytest.mark.parametrize("program", MODULES)

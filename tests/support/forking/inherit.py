@@ -43,8 +43,8 @@ def inherit_state(stub: int, command: list[str], environment: dict[str, str]) ->
         resource.setrlimit(limit, resource.prlimit(stub, limit))
     status = _read_status(stub)
     os.umask(int(status["Umask"], 8))
-    _ignore_signals(_parse_signals(status["SigIgn"]))
-    signal.pthread_sigmask(signal.SIG_SETMASK, _parse_signals(status["SigBlk"]))
+    _ignore_signals(parse_signals(status["SigIgn"]))
+    signal.pthread_sigmask(signal.SIG_SETMASK, parse_signals(status["SigBlk"]))
     _enter_namespaces(stub)
     os.environ.clear()
     os.environ.update(environment)
@@ -69,7 +69,8 @@ def _read_status(pid: int) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines)
 
 
-def _parse_signals(mask: str) -> set[int]:
+def parse_signals(mask: str) -> set[int]:
+    """Return the signals of a mask in /proc/PID/status that a program may use."""
     return {number for number in signal.valid_signals() if int(mask, 16) >> (number - 1) & 1}
 
 

@@ -19,13 +19,14 @@ from pathlib import Path
 from skep.process import linux
 from tests.support.forking import stub
 from tests.support.forking.server import MODULES, select_fixed_variables
-from tests.support.waiting import wait_until
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _REPOSITORY = Path(__file__).parents[3]
 # A server's children share the seed of `hash()`. With two servers in turn, the nodes of a cluster
 # still differ in the order of their sets.
 _HASH_SEEDS = 2
 _MAX_SERVER_PAIRS = 2 * _HASH_SEEDS
+_IMPORT_TIMEOUT_S = 90
 
 
 class ForkedProcess:
@@ -96,6 +97,17 @@ class _ServerPair:
                 pass_fds=[listener.fileno()], cwd=_REPOSITORY, start_new_session=True,
             )  # fmt: skip
 
+    def preload_manager(self) -> None:
+        """Send the manager's server an empty request, which it answers after its imports."""
+        with (
+            socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection,
+            suppress(ConnectionError),  # without a server, the start is real
+        ):
+            connection.settimeout(_IMPORT_TIMEOUT_S * TIMEOUT_SCALE)
+            connection.connect(str(self.directory / "manager"))
+            connection.shutdown(socket.SHUT_WR)
+            connection.recv(64)
+
     def retire(self) -> None:
         """Let the servers end after their last child."""
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -135,6 +147,14 @@ class Launcher:
                 )  # fmt: skip
             pid = int(report.readline() or 0)
         return ForkedProcess(process, pid) if pid else process
+
+    def preload_managers(self) -> None:
+        """Return once the servers have imported the manager, which they do only on demand."""
+        variables = select_fixed_variables(os.environ)
+        with self._lock:
+            pairs = [self._servers.get((variables, turn)) for turn in range(_HASH_SEEDS)]
+        for servers in filter(None, pairs):
+            servers.preload_manager()
 
     def close(self) -> None:
         """End the servers. One whose program still runs ends after it."""

@@ -111,6 +111,8 @@ def _replace_stub(connection: socket.socket, program: str, variables, manager_so
     Errors:  any, upon which the child ends and the stub executes the command.
     """
     request, fds, *_ = socket.recv_fds(connection, _MAX_REQUEST_BYTES, _MAX_FDS)
+    if not request:  # the launcher only waits for the imports
+        os._exit(0)
     stub, command, environment, numbers = marshal.loads(request)
     if select_fixed_variables(environment) != variables or any(map(os.isatty, fds)):
         raise Unusual
